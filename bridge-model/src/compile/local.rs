@@ -247,14 +247,16 @@ impl<'a> Local<'a> {
             rights.push(if local.is_usable { won.collect() } else { VlanSet::default() });
         }
         for (local, rights) in self.trunks.iter_mut().zip(rights) {
-            let is_shared = local.gateway.mode == RedundancyMode::Mlag && local.is_usable;
+            let is_shared = local.gateway.mode == RedundancyMode::Mlag;
             let is_left = local.lag.is_some_and(|lag| self.view.lags_left.contains(&lag.name));
-            local.takes = if is_shared { local.carried.clone() } else { rights.clone() };
-            (local.forwards, local.floods) = match is_shared {
+            (local.forwards, local.floods) = match is_shared && local.is_usable {
                 true if is_left => Default::default(),
                 true => (local.carried.clone(), rights),
                 false => (rights.clone(), rights),
             };
+            // The partner may send for some milliseconds after no frame is sent to it any more.
+            let lingers = is_shared && is_left && local.is_up;
+            local.takes = if lingers { local.carried.clone() } else { local.forwards.clone() };
             // Whoever was elected stays so: another trunk would close the same loop.
             if let Some(shut) = local.shut {
                 let sets =

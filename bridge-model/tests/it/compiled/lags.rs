@@ -4,7 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bridge_model::compile::{
-    Class, Compiled, HostView, Leases, Numbering, PassingRole, Proof, TaggedClasses, compile,
+    Class, Compiled, HostView, Leases, MemberRoute, Numbering, PassingRole, Proof, TaggedClasses,
+    compile,
 };
 use bridge_model::lacp::{Mode, Rate};
 use bridge_model::reason::DropReason;
@@ -195,4 +196,26 @@ fn every_host_forwards_to_a_shared_aggregation_and_one_floods_to_it() {
         flooding += usize::from(tables.fids[fid.index()].takes_floods(*member));
     }
     assert_eq!(flooding, 1);
+}
+
+#[test]
+fn a_host_that_leaves_a_shared_aggregation_takes_what_still_comes_and_sends_by_the_others() {
+    let site = topology(SHARED);
+    let found = |view: &HostView| {
+        let tables = compiled(&site, view).tables;
+        let TaggedClasses::Trunk { classes, .. } = &tables.interfaces[1].tagged else { panic!() };
+        let Class::Forward { fid, member } = *classes.get(vid(10)) else {
+            return None;
+        };
+        let segment = tables.fids[fid.index()].members[member.index()];
+        Some(matches!(segment.route, MemberRoute::Tunnel { .. }))
+    };
+    assert_eq!(found(&here(true)), Some(false));
+    let lags_left = BTreeSet::from([name("bond0")]);
+    // Its partner may send a little longer than it is sent to.
+    for is_up in [true, false] {
+        let view = HostView { lags_left: lags_left.clone(), ..here(is_up) };
+        assert_eq!(found(&view), Some(true), "{is_up}");
+    }
+    assert_eq!(found(&here(false)), None);
 }
