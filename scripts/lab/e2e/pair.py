@@ -209,6 +209,11 @@ class Pair:
         self.management.deafen(name)
         return lambda: self.management.heal(name)
 
+    def delay(self, name, seconds):
+        """Late on the cluster's network, by so much each way."""
+        self.management.delay(name, seconds)
+        return lambda: self.management.heal(name)
+
     def kill(self, name):
         """SIGKILL, and a start."""
         member = self.witness if name == WITNESS else self.gateways[name]

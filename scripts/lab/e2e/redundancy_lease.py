@@ -275,6 +275,8 @@ def random_faults(report, pair, count, seed):
     draw, faults = random.Random(seed), {}
     kinds = {"cut": pair.cut, "mute": pair.mute, "deafen": pair.deafen, "kill": pair.kill,
              "stop": pair.stop, "unplug": pair.unplug,
+             # From what a lease bears to several times its length, there and back.
+             "delay": lambda name: pair.delay(name, draw.uniform(0.002, 0.04)),
              "pause": lambda name: pair.pause(name, draw.uniform(0.01, 1.0))}
     doubled, stuck = [], []
     for number in range(1, count + 1):

@@ -1,6 +1,7 @@
 """The management network fails as it says it does."""
 
 import socket
+import time
 import unittest
 
 from lab.management import Management
@@ -45,6 +46,15 @@ class ManagementTest(unittest.TestCase):
             self.check(there, back)
             self.network.heal("one")
             self.check(True, True)
+
+    def test_a_delayed_host_is_reached_and_heard_late(self):
+        self.network.delay("one", 0.1)
+        self.check(True, True)
+        began = time.monotonic()
+        self.check(True, True)
+        self.assertGreaterEqual(time.monotonic() - began, 0.2)
+        self.network.heal("one")
+        self.check(True, True)
 
     def test_held_tcp_leaves_datagrams_alone(self):
         with inside(self.spaces["two"]), socket.create_server((self.network.addresses["two"], PORT)):
