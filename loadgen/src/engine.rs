@@ -198,10 +198,10 @@ impl Engine {
         }
     }
 
-    /// One burst of each queue; whether there was any frame.
+    /// One burst of each queue; whether there was any frame of ours.
     #[inline]
     fn receive(&mut self, sink: &mut Sink, start: u64) -> bool {
-        let mut any = false;
+        let (mut frames, foreign) = (0, sink.foreign);
         for (index, port) in self.ports.iter_mut().enumerate() {
             for queue in &mut port.receive {
                 let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
@@ -214,11 +214,11 @@ impl Engine {
                         speak(&mut port.transmit, &self.pool, &answer);
                     }
                 }
+                frames += burst.len() as u64;
                 free_bulk(&mut burst);
-                any = true;
             }
         }
-        any
+        frames > sink.foreign - foreign
     }
 
     /// Asks for the MACs of the other ends of tunnels, each at its interface, and answers their questions

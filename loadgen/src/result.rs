@@ -62,7 +62,7 @@ pub struct Figures {
     /// The same while neither side had to wait for its core: what the device does on a machine of its
     /// own.
     pub steady_rate: f64,
-    /// The steady rate is within 10 % of the ceiling: the device may be faster.
+    /// The steady rate is within 10 % of the ceiling, or the device has kept up with all that could be made: it may be faster.
     pub generator_limited: bool,
     /// The share of bursts that the device took only in part. Near 0 without a set rate, the device
     /// waited for the generator.
@@ -105,11 +105,15 @@ impl Figures {
             let name = stream.name.clone();
             StreamFigures { name, lost: tally.lost(), tally: *tally, latency_us: *latency_us }
         });
+        // The ceiling is that of one core's caches: frames that come from another core cost the generator more.
+        let has_kept_up = streams.iter().any(|stream| stream.rate.is_none())
+            && outcome.device_full < 0.5
+            && total.lost() < total.sent / 10;
         Self {
             seconds: outcome.sent_for.as_secs_f64(),
             rate,
             steady_rate: outcome.steady_rate,
-            generator_limited: outcome.steady_rate >= NEAR * ceiling,
+            generator_limited: has_kept_up || outcome.steady_rate >= NEAR * ceiling,
             device_full: outcome.device_full,
             lost: total.lost(),
             corrupt: outcome.corrupt,
