@@ -17,7 +17,7 @@ use std::time::Duration;
 use bridge_model::compile::{Compiled, HostView, InterfaceView, Leases, Link};
 use bridge_model::types::{Epoch, InterfaceId, Name};
 use fwd::counters::{CounterLayout, CounterSlots, Snapshot, counters};
-use fwd::mac::{Isa, Seed};
+use fwd::mac::{Isa, MacTable, MacWriter, Seed};
 use fwd::{Image, Learner, LearnerOptions, WorkerParts, publication};
 use fwd_worker::{
     LinkMonitor, Links, PortPlan, Sharing, Stopped, WorkerHandle, WorkerPlan, WorkerPorts,
@@ -49,18 +49,12 @@ use crate::store::SiteStore;
 use crate::transit::Transit;
 use crate::workers::{WorkerFacts, WorkerView};
 
-/// Learn events of one worker that can wait.
-const LEARN_RING: usize = 4096;
 /// Control frames of one worker that can wait.
 const PUNT_RING: usize = 256;
 /// Frames of underlay protocols of one worker that can wait: each takes 9.6 KiB once it was used.
 const PROTOCOL_RING: usize = 512;
 /// Samples of one worker that can wait.
 const SAMPLE_RING: usize = 256;
-/// The MAC table begins with 2^17 buckets: some 800,000 stations in 8 MiB.
-const MAC_LOG2: u32 = 17;
-/// And grows to 2^22 buckets: some 26 million stations in 256 MiB.
-const MAC_LOG2_MAX: u32 = 22;
 
 /// A running gateway.
 #[derive(Debug)]
@@ -273,9 +267,10 @@ pub fn random_seed() -> Result<u64, Ending> {
     random().map(u64::from_ne_bytes)
 }
 
-/// The only writer of an empty MAC table.
-fn learner(layout: CounterLayout) -> Result<Learner, Ending> {
-    let (log2_buckets, max_log2_buckets) = (MAC_LOG2, MAC_LOG2_MAX);
+/// The only writer of an empty MAC table, which may grow until so many stations have room.
+fn learner(layout: CounterLayout, stations: u32) -> Result<Learner, Ending> {
+    let (log2_buckets, max_log2_buckets) =
+        (MacTable::LOG2_MIN, MacWriter::log2_for(stations.into()));
     let options = LearnerOptions { log2_buckets, max_log2_buckets, seed: seed()?, layout };
     Learner::new(&options).map_err(|why| error(&why))
 }
@@ -293,7 +288,7 @@ fn assemble(
 
     let layout = CounterLayout::default();
     let ticks_per_second = rte_rs::ticks_per_second(&running.eal);
-    let mut learner = learner(layout)?;
+    let mut learner = learner(layout, node.stations)?;
 
     let (compiled, numbering) = loaded.compile(&view)?;
     let revision = loaded.revision.unwrap_or_default();
@@ -449,7 +444,7 @@ impl Spawned {
         let Ends { share, receiver, links, ticks_per_second, layout } = ends;
         let isa = Isa::detect();
         let (writer, read) = counters(layout);
-        let (learn, learned) = RingBuffer::new(LEARN_RING);
+        let (learn, learned) = RingBuffer::new(fwd::LEARN_RING);
         let (punt, punted) = RingBuffer::new(PUNT_RING);
         let (protocol, spoken) = RingBuffer::new(PROTOCOL_RING);
         let (samples, sampled) = RingBuffer::new(SAMPLE_RING);

@@ -1,5 +1,4 @@
-//! The learning thread: turns of the learner, often enough that a station is known before its
-//! neighbour's answer has to be flooded twice.
+//! The learning thread: turns of the learner, as often as it asks for them.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,11 +6,6 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use crate::shared::Shared;
-
-/// Between two turns while stations are learned.
-const BUSY: Duration = Duration::from_millis(1);
-/// Between two turns when nothing happens.
-const IDLE: Duration = Duration::from_millis(4);
 
 /// Moves that wait for the control thread, at most: more of them say no more about loops.
 const MOVES: usize = 256;
@@ -33,24 +27,24 @@ pub fn spawn(shared: Arc<Shared>) -> std::io::Result<LearnThread> {
     let thread = std::thread::Builder::new().name("sluice-learn".to_owned());
     let thread = thread.spawn(move || {
         while !stopped.load(Ordering::Relaxed) {
-            let busy = turn(&shared);
-            std::thread::sleep(if busy { BUSY } else { IDLE });
+            std::thread::sleep(turn(&shared));
         }
     })?;
     Ok(LearnThread { stop, thread: Some(thread) })
 }
 
-/// One turn. True if anything was learned.
-fn turn(shared: &Shared) -> bool {
+/// One turn. How long until the next.
+fn turn(shared: &Shared) -> Duration {
     let now = shared.now();
     let mut learning = shared.learning.lock();
     let turn = learning.learner.turn(now);
+    let pause = turn.pause();
     learning.released.extend(turn.released);
     learning.rebuild |= turn.rebuild;
     learning.refused += turn.refused;
     let room = MOVES.saturating_sub(learning.moves.len());
     learning.moves.extend(turn.moves.iter().take(room));
-    turn.learned + turn.moved + turn.refused > 0
+    pause
 }
 
 impl Drop for LearnThread {

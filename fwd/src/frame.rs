@@ -46,15 +46,35 @@ pub trait Frame: Sized {
 
     /// Appends zeros until the frame has `octets`. False, and nothing changed, if there is no room.
     fn pad_to(&mut self, octets: usize) -> bool;
+}
 
-    /// Asks the cache for the first octets of the frame.
-    fn prefetch(&self);
+/// What the time of a frame is spent on, in the order of its way.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Stage {
+    /// Its headers are read and checked, those of a tunnel taken off; it is counted as received.
+    Classify,
+    /// Both keys are made, and the first buckets asked for.
+    Hash,
+    /// Source and destination are looked up.
+    Lookup,
+    /// Tags change or a tunnel's headers go on, copies are made; it is put into a transmit bin.
+    Rewrite,
+    /// The device gets it; it is counted as sent.
+    Send,
 }
 
 /// The devices of one worker, and the buffers behind them.
 pub trait Io {
     /// The buffers.
     type Frame: Frame;
+
+    /// How many frames ahead of the lookup buckets of the MAC table are asked for; 0 is not at all. Only
+    /// `./scripts/bench ablation` has other values, to show what this one is worth.
+    const PREFETCH_AHEAD: usize = 12;
+
+    /// A burst has passed a stage: where a benchmark reads its clock.
+    #[inline]
+    fn passed(&mut self, _: Stage) {}
 
     /// A deep copy with headroom of its own; `None` if there is no free buffer.
     fn copy(&mut self, frame: &Self::Frame) -> Option<Self::Frame>;

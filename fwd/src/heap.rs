@@ -113,11 +113,6 @@ impl Frame for HeapFrame {
             None => self.octets() >= octets,
         }
     }
-
-    #[inline]
-    fn prefetch(&self) {
-        crate::isa::prefetch_octet(self.bytes());
-    }
 }
 
 /// A device set that keeps every frame it sends.

@@ -1,20 +1,6 @@
-//! The two instructions that the data plane needs and that have no safe form. (Whole bursts per
-//! instruction set are [`crate::mac::Isa::run`].)
-#![allow(unsafe_code, reason = "neither a prefetch nor the time stamp counter has a safe form")]
-
-/// Asks the cache for the line that `bytes` begins in.
-#[inline(always)]
-pub fn prefetch_octet(bytes: &[u8]) {
-    #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
-    {
-        use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        // SAFETY: a prefetch is a hint: it neither faults nor accesses memory as far as the program
-        // can tell, whatever the address. SSE is part of x86_64.
-        unsafe { _mm_prefetch::<_MM_HINT_T0>(bytes.as_ptr().cast()) }
-    }
-    #[cfg(not(all(target_arch = "x86_64", not(loom), not(miri))))]
-    let _ = bytes;
-}
+//! The one instruction beside the table's that has no safe form. (Whole bursts per instruction set are
+//! [`crate::mac::Isa::run`].)
+#![allow(unsafe_code, reason = "the time stamp counter has no safe form")]
 
 /// The processor's time stamp counter, read after everything before it has finished. For
 /// measurements and for the clock that workers pass in.

@@ -36,11 +36,10 @@ pub use events::{
 };
 pub use frame::{BURST, Frame, FrameBurst, Io};
 pub use image::{Image, ImageError, ImageParts};
-pub use isa::prefetch_octet as prefetch;
 #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 pub use isa::time_stamp;
 pub use learner::{
-    Change, Changes, Held, Learner, LearnerOptions, MAX_MOVES, Released, Shared, Turn,
+    Change, Changes, Held, LEARN_RING, Learner, LearnerOptions, MAX_MOVES, Released, Shared, Turn,
 };
 pub use live::Live;
 pub use pipeline::{Worker, WorkerParts};

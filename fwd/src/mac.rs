@@ -23,7 +23,7 @@
 //!
 //! A worker's use of it, per burst:
 //!
-//! 1. [`MacTable::hash`] for all sources and destinations, [`MacTable::prefetch`] for each;
+//! 1. [`MacTable::hash`] for all sources and destinations, and a prefetch of their buckets;
 //! 2. [`MacTable::find`] with the burst's [`Kernel`];
 //! 3. for a source: unknown -> a [`LearnEvent`] to the writer; known here -> [`Hit::refresh`] if
 //!    [`Hit::is_stale`]; known elsewhere -> [`Hit::move_to`] and a `LearnEvent` with `moved_from`
@@ -44,6 +44,7 @@ mod kernel_memory;
 #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 mod kernel_x86;
 mod permute;
+mod steady;
 mod store;
 mod table;
 mod word;
@@ -54,7 +55,8 @@ pub use age::{AgeClock, AgeEpoch, AgeTable, Clock};
 pub use kernel::{Avx2, Avx512};
 pub use kernel::{Burst, Isa, Kernel, Scalar};
 pub use permute::Seed;
-pub use table::{Hashed, Hit, MacTable, TableError, Unchanged};
+pub(crate) use steady::{Sighting, Unchanged};
+pub use table::{Hashed, Hit, MacTable, TableError};
 pub use writer::{
     EntryView, GrowthStage, LearnEvent, Learned, MacWriter, Refusal, Statistics, SweepProgress,
     Verdict,

@@ -303,7 +303,8 @@ fn forward(
                 return Ok(Verdict::Answered(answer));
             }
             steps.push(Step::Floods { unknown: !parsed.is_group() });
-            let others = image.flood(parsed)?;
+            let mut others = image.flood(parsed.class).peekable();
+            others.peek().ok_or_else(|| image.why_no_flood(parsed.class))?;
             Ok(Verdict::Send(others.map(|to| one(mark.flooded(), to)).collect()))
         }
     }

@@ -17,7 +17,7 @@ use perf::fwd::flood::{self, Target};
 use perf::fwd::tunnel::{self, Wrapping};
 use perf::fwd::{self, Effort, Order};
 use perf::manifest::Manifest;
-use perf::peers::{self, Device, Trial};
+use perf::peers::{self, Case, Device, Trial, Work};
 use perf::report::{Points, Report};
 
 #[derive(Debug, Parser)]
@@ -59,7 +59,7 @@ enum Bench {
         #[command(flatten)]
         common: Common,
     },
-    /// The gateway beside testpmd and Open vSwitch, over shared memory: ratios by number of MACs.
+    /// The gateway beside testpmd, Open vSwitch and the Linux bridge: ratios by number of VLANs and MACs.
     Peers(Peers),
     /// Every row, P1 to P12, into one folder: figures as JSON and CSV, and a report to read in a browser.
     All(All),
@@ -75,16 +75,19 @@ enum Bench {
 #[derive(Debug, Args)]
 struct Peers {
     /// Numbers of stations to measure with.
-    #[arg(long, value_delimiter = ',', default_value = "1,1000,100000")]
+    #[arg(long, value_delimiter = ',', default_value = "1,1000,100000,1000000")]
     macs: Vec<u32>,
-    /// Also measure with a million stations.
-    #[arg(long)]
-    million: bool,
+    /// What the devices do.
+    #[arg(long, value_delimiter = ',', default_value = "access,trunks")]
+    works: Vec<Work>,
+    /// A program that runs one more device to compare with, such as VPP: see perf/devices/lib.sh.
+    #[arg(long, value_name = "PROGRAM")]
+    peer: Vec<PathBuf>,
     /// How often each device has its turn.
     #[arg(long, default_value_t = 5)]
     rounds: usize,
     /// How long each turn sends.
-    #[arg(long, default_value_t = 2.0)]
+    #[arg(long, default_value_t = 1.5)]
     seconds: f64,
     /// How many times each frame passes the device, by cables between its ports. With one pass the generator
     /// has more to do than a fast device.
@@ -103,7 +106,7 @@ struct Peers {
     #[arg(long, value_name = "FILE")]
     sluiced: PathBuf,
     /// Also write the result with all samples to this file, as JSON.
-    #[arg(long, value_name = "FILE", default_value = "perf/results/peers.json")]
+    #[arg(long, value_name = "FILE")]
     json: Option<PathBuf>,
 }
 
@@ -246,10 +249,9 @@ fn beside_peers(asked: &Peers) -> Result<Points, Failure> {
         seconds: asked.seconds,
         passes: asked.passes,
     };
-    let mut macs = asked.macs.clone();
-    macs.extend(asked.million.then_some(1_000_000));
+    let (devices, cases) = (Device::all(&asked.peer)?, Case::all(&asked.works, &asked.macs));
     let progress = |line: &str| {
         let _ = writeln!(io::stderr(), "{line}");
     };
-    Ok(Points::Peers(peers::measure(&trial, &Device::ALL, &macs, asked.rounds, progress)?))
+    Ok(Points::Peers(peers::measure(&trial, &devices, &cases, asked.rounds, progress)?))
 }

@@ -20,6 +20,8 @@ pub struct Manifest {
     pub page_octets: u64,
     /// Transparent huge pages: the kernel's setting for ordinary memory.
     pub transparent_hugepages: String,
+    /// Hugepages for devices under test; with none they have ordinary pages.
+    pub free_hugepages: u64,
     /// The source revision, with `-dirty` if the tree had changes; empty if unknown.
     pub revision: String,
     /// The compiler's profile.
@@ -54,11 +56,36 @@ impl Manifest {
             virtual_machine: flags.contains(&"hypervisor"),
             page_octets: page_octets(&fs::read_to_string("/proc/self/smaps").unwrap_or_default()),
             transparent_hugepages: hugepages.map(|text| chosen(&text)).unwrap_or_default(),
+            free_hugepages: free_hugepages().unwrap_or_default(),
             revision: revision().unwrap_or_default(),
             profile: if cfg!(debug_assertions) { "debug" } else { "release" }.to_owned(),
             load: load.split_whitespace().next().unwrap_or_default().to_owned(),
         }
     }
+
+    /// In one line, with the rate of the time stamp counter.
+    pub fn line(&self, ticks_per_second: f64) -> String {
+        let Self {
+            cpu_model,
+            cpus,
+            transparent_hugepages,
+            free_hugepages,
+            revision,
+            profile,
+            load,
+            ..
+        } = self;
+        format!(
+            "{cpu_model} ({cpus} CPUs, THP {transparent_hugepages}, {free_hugepages} free hugepages), revision {revision}, \
+             {profile} build, load {load}, TSC {:.2} GHz",
+            ticks_per_second / 1e9
+        )
+    }
+}
+
+fn free_hugepages() -> Option<u64> {
+    let text = fs::read_to_string("/proc/meminfo").ok()?;
+    text.lines().find_map(|line| line.strip_prefix("HugePages_Free:"))?.trim().parse().ok()
 }
 
 /// The page size of the first mapping in the text of `/proc/self/smaps`, which is in KiB.

@@ -8,7 +8,7 @@ use crate::fwd::Point;
 use crate::fwd::flood::FloodPoint;
 use crate::fwd::tunnel::TunnelPoint;
 use crate::manifest::Manifest;
-use crate::peers::{Device, PeerPoint};
+use crate::peers::{self, PeerPoint};
 use crate::stats::Summary;
 
 /// One result file.
@@ -58,14 +58,7 @@ impl Points {
                  copied by the device set into buffers that were sent last; TSC cycles per copy \
                  that leaves, median (least, most) of the runs"
             }
-            Self::Peers(_) => {
-                "two processes joined by two memif links, no network card, ordinary pages, two cores: the \
-                 generator polls on one, the device under test on the other, and the device's other \
-                 threads share the generator's; frames of 64 octets go from VLAN 100 of a trunk to an \
-                 access port and back at once, through the device as often as the table says, stations in \
-                 random order, half of them on each side; every frame that came back was verified. Ratios \
-                 between measurements of one round, median (least, most) of the rounds"
-            }
+            Self::Peers(_) => peers::METHOD,
         }
     }
 }
@@ -73,20 +66,8 @@ impl Points {
 impl Report {
     /// A table for people.
     pub fn markdown(&self) -> String {
-        let mut text = String::new();
-        let machine = &self.manifest;
-        let _ = writeln!(
-            text,
-            "{} ({} CPUs, THP {}), revision {}, {} build, load {}, TSC {:.2} GHz",
-            machine.cpu_model,
-            machine.cpus,
-            machine.transparent_hugepages,
-            machine.revision,
-            machine.profile,
-            machine.load,
-            self.ticks_per_second / 1e9
-        );
-        let _ = writeln!(text, "{}\n", self.set_up);
+        let mut text =
+            format!("{}\n{}\n\n", self.manifest.line(self.ticks_per_second), self.set_up);
         match &self.points {
             Points::Fwd(points) => forwarding(&mut text, points),
             Points::Tunnel(points) => self.tunnels(&mut text, points),
@@ -171,9 +152,9 @@ fn forwarding(text: &mut String, points: &[Point]) {
 
 fn peers(text: &mut String, points: &[PeerPoint]) {
     text.push_str(
-        "| MACs | passes | device | rounds | to testpmd io | to Open vSwitch | verified | wrong | |\n",
+        "| with | device | rounds | to testpmd io | to the best peer | verified | wrong | |\n",
     );
-    text.push_str("|---:|---:|---|---:|---:|---:|---:|---:|---|\n");
+    text.push_str("|---|---|---:|---:|---:|---:|---:|---|\n");
     let ratio = |summary: &Summary| {
         if summary.samples.is_empty() {
             return "-".to_owned();
@@ -181,22 +162,24 @@ fn peers(text: &mut String, points: &[PeerPoint]) {
         format!("**{:.2}** ({:.2}, {:.2})", summary.median, summary.min, summary.max)
     };
     for point in points {
-        // What forwards as fast as a device that does nothing but receive and send waits for frames.
-        let waits = point.device != Device::Testpmd && point.to_testpmd.median >= 0.9;
         let _ = writeln!(
             text,
-            "| {} | {} | {} | {} | {} | {} | {} | {} | {} |",
-            point.macs,
-            point.passes,
-            point.device.name(),
+            "| {} | {} | {} | {} | {} | {} | {} | {} |",
+            point.case,
+            point.device,
             point.rates.len(),
-            ratio(&point.to_testpmd),
-            ratio(&point.to_open_vswitch),
+            ratio(&point.to_drivers),
+            ratio(&point.to_best_peer),
             point.verified,
             point.wrong,
-            if waits || point.generator_limited > 0 { "generator-limited" } else { "" },
+            if point.generator_limited > 0 { "generator-limited" } else { "" },
         );
     }
+}
+
+/// So many stations, in words.
+pub fn stations(macs: usize) -> String {
+    if macs == 1 { "1 station".to_owned() } else { format!("{} stations", grouped(macs)) }
 }
 
 /// A number with its digits in groups of three.

@@ -57,7 +57,7 @@ pub(crate) fn note(place: [&str; 3], unit: &str, samples: &[f64], target: Option
 
 /// Whether an impression is enough.
 pub(crate) fn is_quick() -> bool {
-    std::env::var("SLUICE_BENCH_SIZE").is_ok_and(|size| size == "quick")
+    std::env::var("SLUICE_BENCH_SIZE").is_ok_and(|size| size != "full")
 }
 
 /// The machine's load: 1, 5 and 15 minutes.

@@ -5,6 +5,7 @@ use bridge_model::types::{InterfaceId, SegmentId, Tpid, VlanId, Vni};
 use bridge_model::wire::ethernet::HEADER_LEN;
 use bridge_model::wire::tunnel::Mark;
 
+use super::ClassEntry;
 use crate::counters::{PortSlot, WITHOUT_LEASE};
 
 /// How a frame leaves towards a member.
@@ -64,9 +65,20 @@ impl MemberImage {
         Self { group: SEGMENTS | u16::from(segment.0), ..self }
     }
 
+    /// Whether a frame that came in by `class` must not go here: it is of the same split-horizon group, or leads to
+    /// the segment that the frame came from.
+    #[inline]
+    pub(crate) fn is_beyond_horizon(&self, class: &ClassEntry) -> bool {
+        // Of most frames one end is in no group and no segment.
+        class.group != 0
+            && self.group != 0
+            && (self.group() == class.group
+                || class.group == TUNNEL_GROUP && self.is_in(class.mark))
+    }
+
     /// Whether it leads to the segment that a frame came from, as another host says.
     #[inline]
-    pub(crate) fn is_in(&self, mark: Mark) -> bool {
+    fn is_in(&self, mark: Mark) -> bool {
         let segment = mark.segment();
         segment != SegmentId::NONE && self.group == SEGMENTS | u16::from(segment.0)
     }
@@ -201,6 +213,8 @@ pub(crate) struct Push(u32);
 
 impl Push {
     pub(crate) const NONE: Self = Self(0);
+    /// What [`count`](Self::count) says of a tunnel.
+    pub(crate) const TUNNEL: usize = 3;
 
     pub(crate) const fn one(tpid: Tpid, vid: VlanId) -> Self {
         let service = if matches!(tpid, Tpid::STag) { 1 << 12 } else { 0 };
@@ -228,7 +242,7 @@ impl Push {
         self.0 >> 24 & 1 != 0
     }
 
-    /// How many tags, 0 to 2; 3 stands for a tunnel.
+    /// How many tags, 0 to 2, or [`TUNNEL`](Self::TUNNEL).
     #[inline]
     pub(crate) const fn count(self) -> usize {
         (self.0 >> 30) as usize

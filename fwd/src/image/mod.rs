@@ -23,7 +23,7 @@ mod underlay;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::compile::{MacLimit, ReservedAction, TUNNEL_GROUP};
+use bridge_model::compile::{MacLimit, ReservedAction};
 use bridge_model::reason::DropReason;
 use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId};
 use bridge_model::wire::tunnel::Mark;
@@ -31,7 +31,6 @@ use bridge_model::wire::tunnel::Mark;
 use crate::counters::PortSlot;
 use crate::live::{Lease, Live};
 use crate::mac::{AgeTable, MacTable};
-use crate::pipeline::Parsed;
 use crate::storm::StormImage;
 
 pub use build::ImageParts;
@@ -295,34 +294,34 @@ impl Image {
         ClassEntry { word, members, vid_counter, group, mark: Mark::NONE }
     }
 
-    /// The members that a frame is flooded to: the flood list of its domain without peers that are
-    /// down, the member that it came in by, that member's split-horizon group, and the segment that it came
-    /// from. If there is none, why. A peer may go down between this and the iteration, which then yields nothing.
+    /// The members that a frame which came in by `class` is flooded to: the [others](Self::others) that it
+    /// [may reach](MemberImage::is_beyond_horizon).
     #[inline]
-    pub(crate) fn flood(
-        &self,
-        parsed: &Parsed,
-    ) -> Result<impl Iterator<Item = &MemberImage>, DropReason> {
-        let fid = self.fid(parsed.class.word.fid());
-        let from = fid.members.index(parsed.class.word.member());
-        let (group, mark) = (parsed.class.group, parsed.class.mark);
+    pub(crate) fn flood(&self, class: ClassEntry) -> impl Iterator<Item = &MemberImage> {
+        self.others(class).filter(move |member| !member.is_beyond_horizon(&class))
+    }
+
+    /// Why there is nobody to [flood](Self::flood) to.
+    #[cold]
+    pub(crate) fn why_no_flood(&self, class: ClassEntry) -> DropReason {
+        match self.others(class).next() {
+            Some(_) => DropReason::SplitHorizon,
+            None => DropReason::NoDestination,
+        }
+    }
+
+    /// The flood list of a class's domain without peers that are down and without its own member.
+    #[inline]
+    fn others(&self, class: ClassEntry) -> impl Iterator<Item = &MemberImage> {
+        let fid = self.fid(class.word.fid());
+        let from = fid.members.index(class.word.member());
         let first = fid.flood as usize;
         let list = self.floods.get(first..first + usize::from(fid.flood_count));
-        let members = list.unwrap_or_default().iter().filter_map(move |index| {
+        list.unwrap_or_default().iter().filter_map(move |index| {
             let index = *index as usize;
             let member = self.members.get(index).filter(|_| index != from)?;
             self.member_is_usable(member).then_some(member)
-        });
-        let came_back = move |member: &MemberImage| group == TUNNEL_GROUP && member.is_in(mark);
-        // Most frames come in by a place that is in no group.
-        let returns = move |member: &&MemberImage| {
-            group != 0 && (member.group() == group || came_back(member))
-        };
-        match (members.clone().next(), members.clone().all(|member| returns(&member))) {
-            (None, _) => Err(DropReason::NoDestination),
-            (Some(_), true) => Err(DropReason::SplitHorizon),
-            (Some(_), false) => Ok(members.filter(move |member| !returns(member))),
-        }
+        })
     }
 
     /// The port that a member of a learning domain is counted for; `None` if it is retired.

@@ -9,7 +9,7 @@ use bridge_model::types::InterfaceId;
 use bridge_model::wire::ip::{
     ETHER_TYPE_IPV4, ETHER_TYPE_IPV6, HOP_LIMIT, PROTOCOL_GRE, PROTOCOL_UDP,
 };
-use bridge_model::wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, VXLAN_FLAG_VNI};
+use bridge_model::wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, Mark, VXLAN_FLAG_VNI};
 
 use crate::counters::PortSlot;
 use crate::underlay::{NextHop, PeerCell, UnderlayCells};
@@ -70,12 +70,14 @@ pub(crate) struct PeerImage {
     pub(crate) slot: PortSlot,
     /// The longest inner frame, in octets.
     pub(crate) max_frame: u16,
+    /// The same of VXLAN over IPv4 whose headers take nothing from a frame but length and flow; else 0.
+    pub(crate) max_plain_frame: u16,
     /// The DSCP is that of the inner packet.
     pub(crate) copies_dscp: bool,
     /// The outer UDP checksum is computed.
     pub(crate) udp_checksum: bool,
     /// What it gets of a mark: all bits if it is a host, else none.
-    pub(crate) mark_mask: u8,
+    mark_mask: u8,
     /// The sum of the addresses and the protocol of the UDP pseudo header, not folded.
     pub(crate) pseudo_sum: u32,
 }
@@ -100,6 +102,11 @@ pub(crate) struct PathImage {
 
 const _: () = assert!(size_of::<PathImage>() == 128, "two cache lines");
 
+/// Whether it is reached by the kind of tunnel that bursts have loops of their own for.
+pub(super) fn is_vxlan_v4(peer: &PeerTable) -> bool {
+    peer.remote.is_ipv4() && peer.encapsulation != Encapsulation::Gre
+}
+
 impl PeerImage {
     /// A peer whose frames count for `slot`. `link` finds an underlay link; `None` if there is no
     /// such link or an address does not fit.
@@ -118,22 +125,27 @@ impl PeerImage {
             .iter()
             .map(|path| PathImage::build(peer, path, link(path)?, cells))
             .collect::<Option<_>>()?;
+        let copies_dscp = peer.dscp == TunnelDscp::Copy;
+        let udp_checksum =
+            matches!(peer.encapsulation, Encapsulation::Vxlan { checksum: true, .. });
+        let is_plain = is_vxlan_v4(peer) && !copies_dscp && !udp_checksum;
         Some(Self {
             paths,
             cell: cells.peer(&peer.name),
             slot,
             max_frame: peer.max_frame(),
-            copies_dscp: peer.dscp == TunnelDscp::Copy,
+            max_plain_frame: if is_plain { peer.max_frame() } else { 0 },
+            copies_dscp,
             mark_mask: if peer.is_host { u8::MAX } else { 0 },
-            udp_checksum: matches!(peer.encapsulation, Encapsulation::Vxlan { checksum: true, .. }),
+            udp_checksum,
             pseudo_sum: sum.0,
         })
     }
 
-    /// Of its headers nothing depends on the octets of a frame but the flow.
+    /// What it gets with a frame of a bridge: `mark:8 | VNI:24`.
     #[inline]
-    pub(crate) const fn is_plain(&self) -> bool {
-        !(self.copies_dscp | self.udp_checksum)
+    pub(crate) fn key(&self, vni: u32, mark: Mark) -> u32 {
+        vni | u32::from(mark.0 & self.mark_mask) << 24
     }
 
     /// The way of a flow; `None` if there is no route.

@@ -18,10 +18,12 @@ use bridge_model::compile::{Encapsulation, PeerTable, UnderlayLinkTable, Underla
 use bridge_model::types::{
     Fid, InterfaceId, MemberId, PeerId, SegmentId, Tpid, UnderlayId, VlanId, Vni,
 };
+use bridge_model::wire::ethernet::{HEADER_LEN, TAG_LEN};
 use bridge_model::wire::tunnel::Mark;
 
 use super::build::BuildFacts;
 use super::error::dangling;
+use super::peer::is_vxlan_v4;
 use super::{
     ClassEntry, ClassWord, ImageError, MemberImage, MemberRange, PeerImage, Push, ReservedImage,
 };
@@ -50,6 +52,8 @@ pub(crate) struct UnderlayImage {
     segments: u8,
     /// Ascending.
     vxlan_ports: Box<[u16]>,
+    /// Some peer is reached by VXLAN over IPv4.
+    pub(crate) has_vxlan_v4: bool,
     /// Some peer is reached by GRE.
     pub(crate) has_gre: bool,
     /// What happens to reserved destinations inside tunnels.
@@ -75,6 +79,14 @@ pub(crate) struct LinkImage {
     pub(crate) way_out: usize,
     /// The place that stands for the kernel.
     pub(crate) kernel: Option<usize>,
+}
+
+impl LinkImage {
+    /// Octets of the Ethernet header of its frames.
+    #[inline]
+    pub(crate) const fn header_octets(&self) -> usize {
+        if self.vlan == 0 { HEADER_LEN } else { HEADER_LEN + TAG_LEN }
+    }
 }
 
 /// A peer as frames come in from it.
@@ -216,6 +228,7 @@ impl UnderlayImage {
             asks_for_segments: tables.interfaces.iter().any(|one| one.transit.is_some()),
             segments,
             vxlan_ports: vxlan_ports.into(),
+            has_vxlan_v4: table.peers.iter().any(is_vxlan_v4),
             has_gre: table.peers.iter().any(|peer| peer.encapsulation == Encapsulation::Gre),
             reserved,
         })
@@ -270,12 +283,13 @@ impl UnderlayImage {
         let mut at = place(u64::from(vni & VNI), places);
         loop {
             let image = self.vnis.get(at)?;
-            if image.key & VNI == vni & VNI && image.key != 0 {
-                return Some(image);
-            }
             if image.key == 0 {
                 return None;
             }
+            if (image.key ^ vni) & VNI == 0 {
+                return Some(image);
+            }
+            std::hint::cold_path();
             at = (at + 1) & (places - 1);
         }
     }

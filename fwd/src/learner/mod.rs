@@ -42,6 +42,11 @@ use limits::Limits;
 pub use retired::Released;
 use retired::Retired;
 
+/// Places in the ring from a worker to the learner: 1 MiB, ten million new stations a second during the learner's
+/// longest [pause](Turn::pause).
+pub const LEARN_RING: usize = 1 << 16;
+/// Events whose buckets are asked for together, before the first is looked at.
+const EVENTS_AT_ONCE: usize = 16;
 /// Events taken from one worker's ring in one turn, at most.
 const EVENTS_PER_TURN: usize = 8192;
 /// How often the age clocks are published.
@@ -87,6 +92,22 @@ pub struct Turn {
     pub released: Option<Released>,
     /// The MAC table has grown: build an image from the same tables, install and publish it.
     pub rebuild: bool,
+    /// Events that wait for the next turn.
+    pub waiting: usize,
+}
+
+impl Turn {
+    /// How long the learner may rest now: a station is known before its neighbour's answer has to be flooded
+    /// twice, and whoever waits for the learner gets it even while stations pour in.
+    pub const fn pause(&self) -> Duration {
+        if self.waiting >= EVENTS_PER_TURN / 4 {
+            Duration::from_micros(20)
+        } else if self.learned + self.moved + self.refused > 0 {
+            Duration::from_millis(1)
+        } else {
+            Duration::from_millis(4)
+        }
+    }
 }
 
 /// The only one who inserts into and removes from the MAC table.
@@ -291,10 +312,18 @@ impl Learner {
         let Some(image) = self.image.clone() else { return };
         let mut rings = std::mem::take(&mut self.rings);
         for ring in &mut rings {
-            for _ in 0..ring.slots().min(EVENTS_PER_TURN) {
-                let Ok(event) = ring.pop() else { break };
-                self.event(&image, &event, now, turn);
+            let Ok(events) = ring.read_chunk(ring.slots().min(EVENTS_PER_TURN)) else { continue };
+            let (first, second) = events.as_slices();
+            for batch in first.chunks(EVENTS_AT_ONCE).chain(second.chunks(EVENTS_AT_ONCE)) {
+                for event in batch {
+                    self.writer.prefetch(event);
+                }
+                for event in batch {
+                    self.event(&image, event, now, turn);
+                }
             }
+            events.commit_all();
+            turn.waiting += ring.slots();
         }
         self.rings = rings;
     }

@@ -51,7 +51,7 @@ impl AgeEpoch {
 
 /// What the clock of a learning domain said at one instant.
 #[derive(Clone, Copy, Debug)]
-pub struct Clock(u16);
+pub struct Clock(pub(super) u16);
 
 impl Clock {
     /// The number of a key's step at that instant, in a word as wide as keys.

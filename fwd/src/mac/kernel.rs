@@ -85,12 +85,17 @@ pub enum Isa {
 }
 
 impl Isa {
-    /// The best that this processor has.
+    /// The fastest on this processor: the widest for which it does not lower its clock.
     pub fn detect() -> Self {
-        Self::available().last().unwrap_or(Self::Scalar(Scalar))
+        let keeps_clock = |isa: &Self| match isa {
+            #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
+            Self::Avx512(_) => Avx512::keeps_clock(),
+            _ => true,
+        };
+        Self::available().filter(keeps_clock).last().unwrap_or(Self::Scalar(Scalar))
     }
 
-    /// All that this processor has, slowest first.
+    /// All that this processor has, narrowest first.
     pub fn available() -> impl Iterator<Item = Self> {
         let found = [
             Some(Self::Scalar(Scalar)),

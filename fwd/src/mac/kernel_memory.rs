@@ -3,13 +3,14 @@
 #![allow(unsafe_code, reason = "pages straight from the kernel and the index by mask need it")]
 
 #[cfg(not(any(loom, miri)))]
-pub(super) use mapped::Buckets;
+pub(super) use mapped::{Buckets, Lines};
 #[cfg(any(loom, miri))]
-pub(super) use plain::Buckets;
+pub(super) use plain::{Buckets, Lines};
 
 /// How the memory was got; the other form is for tools that watch every access.
 #[cfg(not(any(loom, miri)))]
 mod mapped {
+    use std::marker::PhantomData;
     use std::ptr::{self, NonNull};
 
     use super::super::bucket::Bucket;
@@ -59,16 +60,31 @@ mod mapped {
             Some(Self { first, mask: (1 << log2) - 1, mapping, octets })
         }
 
+        #[inline]
+        pub(in super::super) fn lines(&self) -> Lines<'_> {
+            Lines { first: self.first, mask: self.mask, buckets: PhantomData }
+        }
+    }
+
+    /// The buckets, borrowed: two words that a loop keeps in registers.
+    #[derive(Clone, Copy, Debug)]
+    pub(in super::super) struct Lines<'b> {
+        first: NonNull<Bucket>,
+        mask: u64,
+        buckets: PhantomData<&'b Buckets>,
+    }
+
+    impl<'b> Lines<'b> {
         /// The bucket in the low bits of `index`.
         #[inline(always)]
         #[expect(clippy::inline_always, reason = "one add on the lookup path")]
-        pub(in super::super) fn get(&self, index: u64) -> &Bucket {
+        pub(in super::super) fn get(self, index: u64) -> &'b Bucket {
             #[expect(clippy::cast_possible_truncation, reason = "masked to the bucket count")]
             let index = (index & self.mask) as usize;
             // SAFETY: index <= mask, and mask + 1 buckets were mapped.
             let bucket = unsafe { self.first.add(index) };
             // SAFETY: in bounds and initialised (see `new`); only ever accessed through shared
-            // references to atomics while `self` lives.
+            // references to atomics while the buckets are borrowed.
             unsafe { bucket.as_ref() }
         }
     }
@@ -98,9 +114,19 @@ mod plain {
             Some(Self((0..count).map(|_| Bucket::empty()).collect()))
         }
 
+        pub(in super::super) fn lines(&self) -> Lines<'_> {
+            Lines(&self.0)
+        }
+    }
+
+    /// The buckets, borrowed.
+    #[derive(Clone, Copy, Debug)]
+    pub(in super::super) struct Lines<'b>(&'b [Bucket]);
+
+    impl<'b> Lines<'b> {
         /// The bucket in the low bits of `index`.
         #[expect(clippy::cast_possible_truncation, reason = "masked to the bucket count")]
-        pub(in super::super) fn get(&self, index: u64) -> &Bucket {
+        pub(in super::super) fn get(self, index: u64) -> &'b Bucket {
             &self.0[index as usize & (self.0.len() - 1)]
         }
     }

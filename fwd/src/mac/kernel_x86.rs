@@ -88,6 +88,12 @@ impl Avx512 {
             && is_x86_feature_detected!("avx512vl");
         present.then_some(Self(()))
     }
+
+    /// Whether this processor runs as fast with it as without. Skylake, Cascade Lake and Cooper Lake lower the clock
+    /// of the whole core, which slows the drivers, too; they are those that lack VBMI2.
+    pub fn keeps_clock() -> bool {
+        is_x86_feature_detected!("avx512vbmi2")
+    }
 }
 
 impl Probe for Avx512 {
@@ -158,8 +164,8 @@ fn probe_avx2(bucket: &Bucket, identity: u64) -> u32 {
 #[inline]
 #[target_feature(enable = "avx2")]
 fn holds_avx2(bucket: &Bucket, word: u64) -> bool {
-    let (low, high) = halves(bucket);
     let wanted = _mm256_set1_epi64x(word.cast_signed());
+    let (low, high) = halves(bucket);
     // Lane 0 is not a slot.
     let low = _mm256_blend_epi32::<3>(_mm256_cmpeq_epi64(low, wanted), _mm256_setzero_si256());
     let equal = _mm256_or_si256(low, _mm256_cmpeq_epi64(high, wanted));

@@ -28,7 +28,21 @@
 /// The secret that a table's permutation is keyed with. Take it from the operating system's random
 /// source, one per table.
 #[derive(Clone, Copy)]
-pub struct Seed([(u64, u64); 4]);
+pub struct Seed([Round; 4]);
+
+/// `a` in halves, since vector units multiply 32 bits by 32, and `b`.
+#[derive(Clone, Copy)]
+struct Round {
+    a_low: u32,
+    a_high: u32,
+    b: u64,
+}
+
+impl Round {
+    const fn new((a, b): (u64, u64)) -> Self {
+        Self { a_low: (a & LOW) as u32, a_high: (a >> 32) as u32, b }
+    }
+}
 
 impl Seed {
     /// A seed from 64 random octets.
@@ -38,7 +52,7 @@ impl Seed {
             *word = octets.iter().fold(0, |word, octet| word << 8 | u64::from(*octet));
         }
         let [a, b, c, d, e, f, g, h] = words;
-        Self([(a, b), (c, d), (e, f), (g, h)])
+        Self([(a, b), (c, d), (e, f), (g, h)].map(Round::new))
     }
 
     /// A seed that anybody can guess: for tests and measurements that must repeat.
@@ -52,7 +66,7 @@ impl Seed {
             word = (word ^ (word >> 27)).wrapping_mul(0x94d0_49bb_1331_11eb);
             word ^ (word >> 31)
         };
-        Self(std::array::from_fn(|_| (next(), next())))
+        Self(std::array::from_fn(|_| Round::new((next(), next()))))
     }
 }
 
@@ -63,10 +77,12 @@ impl std::fmt::Debug for Seed {
     }
 }
 
+/// `(a * half + b) >> 32`. The upper 32 bits of `half` and of the result mean nothing.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "part of the per-packet hash, called in vectorised loops")]
-const fn round((a, b): (u64, u64), half: u64) -> u64 {
-    a.wrapping_mul(half).wrapping_add(b) >> 32
+const fn round(Round { a_low, a_high, b }: Round, half: u64) -> u64 {
+    let half = half & LOW;
+    ((a_low as u64 * half).wrapping_add(b) >> 32).wrapping_add(a_high as u64 * half)
 }
 
 const LOW: u64 = 0xffff_ffff;
@@ -76,23 +92,23 @@ const LOW: u64 = 0xffff_ffff;
 #[expect(clippy::inline_always, reason = "the per-packet hash, called in vectorised loops")]
 pub(super) const fn permute(seed: &Seed, key: u64) -> u64 {
     let [k1, k2, k3, k4] = seed.0;
-    let (left, right) = (key >> 32, key & LOW);
+    let (left, right) = (key >> 32, key);
     let left = left ^ round(k1, right);
     let right = right ^ round(k2, left);
     let left = left ^ round(k3, right);
     let right = right ^ round(k4, left);
-    left << 32 | right
+    left << 32 | right & LOW
 }
 
 /// The key whose image is `image`.
 pub(super) const fn restore(seed: &Seed, image: u64) -> u64 {
     let [k1, k2, k3, k4] = seed.0;
-    let (left, right) = (image >> 32, image & LOW);
+    let (left, right) = (image >> 32, image);
     let right = right ^ round(k4, left);
     let left = left ^ round(k3, right);
     let right = right ^ round(k2, left);
     let left = left ^ round(k1, right);
-    left << 32 | right
+    left << 32 | right & LOW
 }
 
 #[cfg(test)]

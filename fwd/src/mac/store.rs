@@ -94,8 +94,11 @@ impl Store {
             let (lane, word) = self.table.bucket(bucket).position(identity)?;
             Some((Place { bucket, lane }, word))
         };
-        at(self.table.home_index(key), identity)
-            .or_else(|| at(self.table.alternate_index(key), identity | ALTERNATE))
+        at(self.table.home_index(key), identity).or_else(|| {
+            // A new station would cost a second cache miss otherwise.
+            let overflows = self.table.home(key).meta().overflows(key.class());
+            overflows.then(|| at(self.table.alternate_index(key), identity | ALTERNATE))?
+        })
     }
 
     /// Replaces the word of an entry if it is still `seen`; else says what it is now.

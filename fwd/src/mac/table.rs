@@ -2,11 +2,12 @@
 
 use bridge_model::types::{Fid, MemberId};
 
-use super::age::{AgeEpoch, Clock};
+use super::age::AgeEpoch;
 use super::bucket::Bucket;
-use super::kernel::{self, BucketRef, Kernel};
+use super::kernel::{BucketRef, Kernel};
 use super::kernel_memory::Buckets;
 use super::permute::{self, Seed};
+use super::steady::{Homes, Keys};
 use super::word::{ALTERNATE, Word};
 use crate::sync::{AtomicU64, Ordering, fence, spin_loop};
 
@@ -22,20 +23,17 @@ const MAC_MASK: u64 = (1 << MAC_BITS) - 1;
 pub struct Hashed(pub(super) u64);
 
 impl Hashed {
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "vectorised in the caller's loop")]
+    pub(super) fn new(seed: &Seed, fid: Fid, mac: u64) -> Self {
+        Self(permute::permute(seed, u64::from(fid.0) << MAC_BITS | mac & MAC_MASK))
+    }
+
     /// Which of the sixteen overflow counters of its home bucket a key is counted in.
     #[inline]
     pub(super) fn class(self) -> u32 {
         (self.0 >> MacTable::LOG2_MAX & 15) as u32
     }
-}
-
-/// An entry as a frame would leave it: see [`MacTable::unchanged`].
-#[derive(Clone, Copy, Debug)]
-pub struct Unchanged(Word);
-
-impl Unchanged {
-    /// What no entry says.
-    pub const NONE: Self = Self(Word(0));
 }
 
 /// The MAC table is asked for in a size that it cannot have.
@@ -108,17 +106,21 @@ impl MacTable {
 
     /// Permutes a key: `mac` is the address in the low 48 bits (higher bits are ignored), as in
     /// [`MacAddr::to_u64`](bridge_model::types::MacAddr::to_u64).
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "vectorised in the caller's loop")]
+    #[inline]
     pub fn hash(&self, fid: Fid, mac: u64) -> Hashed {
-        Hashed(permute::permute(&self.seed, u64::from(fid.0) << MAC_BITS | mac & MAC_MASK))
+        Hashed::new(&self.seed, fid, mac)
     }
 
-    /// Brings the bucket of a key near: call it for a whole burst before the first lookup.
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "one instruction")]
-    pub fn prefetch(&self, key: Hashed) {
-        kernel::prefetch(self.buckets.get(key.0));
+    /// For the loop that makes the keys of a burst.
+    #[inline]
+    pub(crate) fn keys(&self) -> Keys {
+        Keys { seed: self.seed, identity: !self.mask }
+    }
+
+    /// For the loop that looks them up.
+    #[inline]
+    pub(crate) fn homes(&self) -> Homes<'_> {
+        Homes { lines: self.buckets.lines(), identity: !self.mask }
     }
 
     /// The entry of a key. Never misses one that is present, whatever happens meanwhile.
@@ -126,23 +128,8 @@ impl MacTable {
     #[expect(clippy::inline_always, reason = "must be compiled for the caller's kernel")]
     pub fn find<K: Kernel>(&self, kernel: K, key: Hashed) -> Option<Hit<'_>> {
         // Nearly every entry is at home, and an entry that was found needs no second look.
-        let hit = probe(kernel, self.buckets.get(key.0), self.identity(key));
+        let hit = probe(kernel, self.buckets.lines().get(key.0), self.identity(key));
         if hit.is_some() { hit } else { self.find_elsewhere(kernel, key) }
-    }
-
-    /// What the entry of a key says if a frame of its station, which came in by `member` and now, leaves
-    /// it as it is.
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "vectorised in the caller's loop")]
-    pub fn unchanged(&self, key: Hashed, member: MemberId, now: Clock) -> Unchanged {
-        Unchanged(Word::heard(self.identity(key), member, now.step(key)))
-    }
-
-    /// Whether the entry of a key says so. "No" may also mean that it is static or not at home.
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "must be compiled for the caller's kernel")]
-    pub fn says<K: Kernel>(&self, kernel: K, key: Hashed, unchanged: Unchanged) -> bool {
-        kernel.holds(BucketRef(self.buckets.get(key.0)), unchanged.0.0)
     }
 
     /// The entry of a key that was not found at home at the first look. Apart, so that what it needs
@@ -150,7 +137,7 @@ impl MacTable {
     #[inline(never)]
     fn find_elsewhere<K: Kernel>(&self, kernel: K, key: Hashed) -> Option<Hit<'_>> {
         let identity = self.identity(key);
-        let home = self.buckets.get(key.0);
+        let home = self.buckets.lines().get(key.0);
         loop {
             let before = home.meta();
             if let Some(hit) = probe(kernel, home, identity) {
@@ -181,7 +168,7 @@ impl MacTable {
     /// The home bucket of a key.
     #[inline]
     pub(super) fn home(&self, key: Hashed) -> &Bucket {
-        self.buckets.get(key.0)
+        self.buckets.lines().get(key.0)
     }
 
     /// The number of the home bucket.
@@ -201,12 +188,12 @@ impl MacTable {
     /// The other bucket.
     #[inline]
     pub(super) fn alternate(&self, key: Hashed) -> &Bucket {
-        self.buckets.get(self.alternate_index(key))
+        self.buckets.lines().get(self.alternate_index(key))
     }
 
     /// A bucket by number.
     pub(super) fn bucket(&self, index: u64) -> &Bucket {
-        self.buckets.get(index)
+        self.buckets.lines().get(index)
     }
 
     /// The permuted key of an entry found in bucket `index`.
@@ -231,15 +218,26 @@ impl MacTable {
 /// Octets in a bucket: one cache line.
 const BUCKET_OCTETS: u64 = 64;
 
+/// The first slot that the kernel takes for that of `identity`, and what is in it now.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "must be compiled for the caller's kernel")]
-fn probe<K: Kernel>(kernel: K, bucket: &Bucket, identity: u64) -> Option<Hit<'_>> {
+pub(super) fn suggested<K: Kernel>(
+    kernel: K,
+    bucket: &Bucket,
+    identity: u64,
+) -> Option<(Word, &AtomicU64)> {
     let lanes = kernel.probe(BucketRef(bucket), identity);
     if lanes == 0 {
         return None;
     }
     let slot = bucket.slot(lanes.trailing_zeros() as usize);
-    let word = Word(slot.load(Ordering::Acquire));
+    Some((Word(slot.load(Ordering::Acquire)), slot))
+}
+
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "must be compiled for the caller's kernel")]
+fn probe<K: Kernel>(kernel: K, bucket: &Bucket, identity: u64) -> Option<Hit<'_>> {
+    let (word, slot) = suggested(kernel, bucket, identity)?;
     if word.identity() == identity && word.0 != 0 {
         return Some(Hit { word, slot });
     }

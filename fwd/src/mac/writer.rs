@@ -141,9 +141,9 @@ pub struct MacWriter {
 const LOAD_TENTHS: u64 = 9;
 
 /// A port or domain may hold up to this many times the number of free places. Alone it can take
-/// 16/17 of the capacity; two that want everything get 16/33 each, and so on: whoever has the most
+/// 20/21 of the capacity; two that want everything get 20/41 each, and so on: whoever has the most
 /// stops first.
-const SHARE_OF_FREE: u64 = 16;
+const SHARE_OF_FREE: u64 = 20;
 
 impl MacWriter {
     /// The writer of `table`, which must be empty and have no other writer.
@@ -174,7 +174,7 @@ impl MacWriter {
     /// first when the table is larger than the caches.
     #[inline]
     pub fn prefetch(&self, event: &LearnEvent) {
-        self.newest().table.prefetch(self.live.table.hash(event.fid, event.mac));
+        self.newest().table.homes().prefetch(self.live.table.hash(event.fid, event.mac));
     }
 
     /// Takes in what a worker saw.
@@ -372,6 +372,14 @@ impl MacWriter {
     /// The number of entries up to which learning goes on: nine of ten slots.
     pub fn capacity(&self) -> u64 {
         self.newest().table.slots() * LOAD_TENTHS / 10
+    }
+
+    /// Base-2 logarithm of the buckets of the smallest table in which so many stations are learned, even if all are
+    /// behind one port; of the largest table if there is none.
+    pub fn log2_for(stations: u64) -> u32 {
+        let slots = (stations + stations.div_ceil(SHARE_OF_FREE)) * 10 / LOAD_TENTHS + 1;
+        let buckets = slots.div_ceil(super::table::SLOTS_PER_BUCKET as u64);
+        buckets.next_power_of_two().ilog2().clamp(MacTable::LOG2_MIN, MacTable::LOG2_MAX)
     }
 
     /// Whether it is time to [`grow`](Self::grow): four fifths of the capacity are taken.

@@ -46,6 +46,16 @@ impl Shape {
         Self((octets as u64) << 40 | (tci as u64) << 24 | (pop as u64) << 4 | tagged as u64)
     }
 
+    /// Of a frame with one tag of this TCI to take off, or without any; in words as wide as its own, for vector code.
+    #[inline]
+    pub(super) const fn common(octets: u64, tci: Option<u64>) -> Self {
+        let tag = match tci {
+            Some(tci) => tci << 24 | Self::new(0, 0, 4, true).0,
+            None => 0,
+        };
+        Self(octets << 40 | tag)
+    }
+
     /// Of a frame that counts for `port`, not for its interface's: it belongs to an underlay link, or
     /// came in a tunnel.
     #[inline]
@@ -59,12 +69,10 @@ impl Shape {
         self.0 >> 40
     }
 
-    /// That of the longest frame.
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-    pub(super) fn longest(shapes: &[Self]) -> Self {
-        // The length has the highest bits.
-        Self(shapes.iter().fold(0, |longest, shape| longest.max(shape.0)))
+    /// The same of frames of one interface that count for the same port.
+    #[inline]
+    pub(super) const fn origin(self) -> u64 {
+        self.0 & (0xffff << 8 | OWN_PORT | TAGGED)
     }
 
     /// The tag whose PCP and DEI the frame keeps; 0 without.

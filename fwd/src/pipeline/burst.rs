@@ -1,27 +1,22 @@
 //! The stages of a burst.
 
 use bridge_model::reason::DropReason;
-use bridge_model::types::{Fid, InterfaceId};
+use bridge_model::types::InterfaceId;
 
-use super::admit::{Admission, Parsed, Shape, admit};
+use super::admit::Parsed;
 use super::control::Punt;
-use super::decap;
 use super::egress::{Aim, Egress, Ingress, Outgoing};
 use super::lookup::{self, Destination, Reporter};
-use super::parse::parse;
 use super::ready::{NOT_READY, make_ready};
-use super::scratch::{FID_SHIFT, Fate, GROUP, Leaving, Scratch};
+use super::scratch::{Fate, GROUP, Leaving, Scratch};
 use super::suppress::suppress;
-use crate::counters::CounterWriter;
-use crate::frame::{BURST, Frame, FrameBurst, Io};
-use crate::image::{ClassEntry, Image, InterfaceImage, MemberImage};
+use super::{decap, known, parse};
+use crate::frame::{BURST, Frame, FrameBurst, Io, Stage};
+use crate::image::{Image, InterfaceImage, MemberImage};
 use crate::live::Lease;
 use crate::mac::{Burst, Hashed, Kernel};
 use crate::publication::Installed;
 use crate::storm::{StormBuckets, StormKind, StormWay};
-
-/// How many frames ahead of the parser the first line of a frame is asked for.
-pub(super) const PREFETCH_AHEAD: usize = 6;
 
 /// One burst and all that it needs.
 pub(super) struct Job<'w, I: Io> {
@@ -51,11 +46,12 @@ impl<I: Io> Burst for Job<'_, I> {
         let ports = [interface.untagged_port, interface.tagged_port];
         let ingress = Ingress { interface: id, ports, now };
 
-        if interface.has_underlay {
-            decap::classify(image, interface, frames, scratch, egress, &ingress);
+        scratch.fates = [Fate::FLOOD; BURST];
+        let class = if interface.has_underlay {
+            decap::classify(image, interface, frames, scratch, egress, &ingress)
         } else {
-            classify(image, interface, frames, scratch, egress);
-        }
+            parse::classify(image, interface, frames, scratch, &mut egress.counters)
+        };
         if !scratch.leaving.is_empty() {
             let stage = Leave { punt, egress, io, interface, ingress };
             stage.run(scratch, frames);
@@ -64,32 +60,41 @@ impl<I: Io> Burst for Job<'_, I> {
         if stands_by {
             scratch.stand_by(frames.len());
         }
-        let class = scratch.one_class(frames.len()).filter(|_| !stands_by);
-        let is_train = class.is_some() && !image.has_suppression && scratch.is_train(frames.len());
-        hash(image, scratch, if is_train { 1 } else { frames.len() });
-        match &class {
-            Some(class) => expect_one(image, scratch, class, frames.len(), &egress.counters),
-            None => expect_each(image, scratch, frames.len(), &egress.counters),
-        }
+        let (class, count) = (class.as_ref().filter(|_| !stands_by), frames.len().min(BURST));
+        known::note_sightings(image, scratch, (class, count), &egress.counters);
+        io.passed(Stage::Classify);
+
+        let is_train = class.is_some() && !image.has_suppression && scratch.is_train(count);
         let mut stage = Lookup { image, interface, storm: &mut *storm, reporter, egress, now };
-        let last = frames.len().min(BURST);
-        let (mut begin, mut end) = (0, if is_train { 1 } else { last });
+        let (mut next, mut end) = (0, if is_train { count.min(1) } else { count });
         loop {
-            for index in begin..end {
-                if scratch.fates[index] == Fate::FLOOD {
-                    scratch.fates[index] = stage.lookup(kernel, scratch, index);
-                }
-                if image.has_suppression
-                    && let Some(frame) = frames.get_mut(index)
-                {
-                    suppress(kernel, image, frame, (scratch, index), stage.egress, &ingress);
+            known::hash(&image.mac, scratch, end);
+            known::prefetch(&image.mac, scratch, 0..end.min(I::PREFETCH_AHEAD));
+            io.passed(Stage::Hash);
+            while next < end {
+                let unusual =
+                    known::find(kernel, &image.mac, scratch, next..end, I::PREFETCH_AHEAD);
+                let is_done = unusual > next && known::direct(image, scratch, class, next..unusual);
+                let first = if is_done && !image.has_suppression { unusual } else { next };
+                next = end.min(unusual + 1);
+                for index in first..next {
+                    if scratch.fates[index] == Fate::FLOOD {
+                        scratch.fates[index] = stage.lookup(kernel, scratch, index);
+                    }
+                    if image.has_suppression
+                        && let Some(frame) = frames.get_mut(index)
+                    {
+                        suppress(kernel, image, frame, (scratch, index), stage.egress, &ingress);
+                    }
                 }
             }
-            if end == last || scratch.follow_first(last) {
+            if end == count || scratch.follow_first(count) {
                 break;
             }
-            (begin, end) = (1, last);
+            end = count;
         }
+        io.passed(Stage::Lookup);
+
         if class.is_some()
             && let Some((member, longest)) = scratch.one_destination(frames.len())
             && let Some(&to) = image.members.get(member)
@@ -98,27 +103,43 @@ impl<I: Io> Burst for Job<'_, I> {
             return egress.forward_all(io, frames, &scratch.shapes, to, &ingress);
         }
         make_ready(image, frames, scratch);
-        if egress.send_ready(io, frames, scratch, now) {
-            return;
+        if !egress.send_ready(io, frames, scratch, now) {
+            send_each(egress, io, (image, storm), frames, scratch, &ingress);
         }
-        for (index, frame) in frames.drain(..).enumerate().take(BURST) {
-            let (fate, shape) = (scratch.fates[index], scratch.shapes[index]);
-            if scratch.exits[index] != NOT_READY {
-                egress.queue(io, frame, scratch.notes[index], scratch.exits[index], now);
-            } else if fate.is_send() {
-                let to = image.members.get(fate.member()).unwrap_or(&MemberImage::UNUSED);
-                let (class, ingress) = (&scratch.classes[index], &ingress);
-                let out =
-                    Outgoing { image, shape, class, to, ingress, flow: None, aim: Aim::Station };
-                egress.forward_closely(io, frame, &out);
-            } else if let Some(reason) = fate.reason() {
-                if image.has_passing {
-                    egress.tell_dropped(image, &frame, (reason, &scratch.get(index)), id);
-                }
-                egress.drop(io, frame, reason, ingress.origin(shape));
-            } else {
-                egress.flood(io, (image, storm), frame, &scratch.get(index), &ingress);
+    }
+}
+
+/// The end of stage 5 for a burst whose frames go different ways.
+#[inline(never)]
+fn send_each<I: Io>(
+    egress: &mut Egress<I::Frame>,
+    io: &mut I,
+    (image, storm): (&Image, &mut StormBuckets),
+    frames: &mut FrameBurst<I::Frame>,
+    scratch: &Scratch,
+    ingress: &Ingress,
+) {
+    for (index, frame) in frames.drain(..).enumerate().take(BURST) {
+        let (fate, shape) = (scratch.fates[index], scratch.shapes[index]);
+        if scratch.exits[index] != NOT_READY {
+            egress.queue(io, frame, scratch.notes[index], scratch.exits[index], ingress.now);
+        } else if fate.is_send() {
+            let to = image.members.get(fate.member()).unwrap_or(&MemberImage::UNUSED);
+            let class = &scratch.classes[index];
+            let out = Outgoing { image, shape, class, to, ingress, flow: None, aim: Aim::Station };
+            egress.forward_closely(io, frame, &out);
+        } else if let Some(reason) = fate.reason() {
+            if image.has_passing {
+                egress.tell_dropped(
+                    image,
+                    &frame,
+                    (reason, &scratch.get(index)),
+                    ingress.interface,
+                );
             }
+            egress.drop(io, frame, reason, ingress.origin(shape));
+        } else {
+            egress.flood(io, (image, storm), frame, &scratch.get(index), ingress);
         }
     }
 }
@@ -155,134 +176,7 @@ impl<I: Io> Leave<'_, I> {
     }
 }
 
-/// Stage 1: what each frame is, and how many there are.
-#[inline(always)]
-#[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-fn classify<F: Frame>(
-    image: &Image,
-    interface: &InterfaceImage,
-    frames: &FrameBurst<F>,
-    scratch: &mut Scratch,
-    egress: &mut Egress<F>,
-) {
-    for frame in frames.iter().take(PREFETCH_AHEAD) {
-        frame.prefetch();
-    }
-    scratch.fates = [Fate::FLOOD; BURST];
-    for (index, frame) in frames.iter().enumerate().take(BURST) {
-        if let Some(next) = frames.get(index + PREFETCH_AHEAD) {
-            next.prefetch();
-        }
-        match parse(interface, frame.bytes()) {
-            Some(common) if frame.is_contiguous() => scratch.put(index, &common),
-            _ => special(image, interface, frame, scratch, index),
-        }
-    }
-    let of_tagged = |shape: &Shape| if shape.tagged() { u64::MAX } else { 0 };
-    let shapes = &scratch.shapes[..frames.len().min(BURST)];
-    let octets: u64 = shapes.iter().map(|shape| shape.octets()).sum();
-    let tagged: u64 = shapes.iter().map(|shape| of_tagged(shape) & 1).sum();
-    let tagged_octets = shapes.iter().map(|shape| of_tagged(shape) & shape.octets()).sum();
-    let untagged = frames.len() as u64 - tagged;
-    if untagged > 0 {
-        egress.counters.received(interface.untagged_port, untagged, octets - tagged_octets);
-    }
-    if tagged > 0 {
-        egress.counters.received(interface.tagged_port, tagged, tagged_octets);
-    }
-}
-
-/// A frame that the short cut does not cover.
-#[inline(never)]
-pub(super) fn special<F: Frame>(
-    image: &Image,
-    interface: &InterfaceImage,
-    frame: &F,
-    scratch: &mut Scratch,
-    index: usize,
-) {
-    let octets = frame.octets();
-    match admit(image, interface, frame.bytes(), frame.is_contiguous()) {
-        Admission::Forward(parsed) => scratch.put_parsed(index, parsed),
-        Admission::Control(control) => {
-            let shape = Shape::new(octets, 0, 0, control.tagged);
-            scratch.put_leaving(index, shape, Leaving::Control(control));
-        }
-        Admission::Drop { reason, tagged } => {
-            let shape = Shape::new(octets, 0, 0, tagged);
-            scratch.put_fate(index, shape, Fate::drop(reason));
-        }
-        // Interfaces with such frames have a first stage of their own.
-        Admission::Underlay { shape, .. } | Admission::FromKernel { shape, .. } => {
-            scratch.put_fate(index, shape, Fate::drop(DropReason::VlanUnknown));
-        }
-    }
-}
-
-/// Stage 3: both keys of all frames, and their buckets on the way. (A frame that is dropped costs a
-/// useless prefetch; that is cheaper than a branch for those that are not.) Of a train the first is enough.
-#[inline(always)]
-#[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-fn hash(image: &Image, scratch: &mut Scratch, frames: usize) {
-    let table = &*image.mac;
-    let hash = |key: &u64| table.hash(Fid((*key >> FID_SHIFT) as u16), *key);
-    if frames == 1 {
-        scratch.sources = [hash(&scratch.source_keys[0]); BURST];
-        scratch.destinations = [hash(&scratch.destination_keys[0]); BURST];
-        return;
-    }
-    // Always the whole arrays: loops of known length over plain words become vector code.
-    for (hashed, key) in scratch.sources.iter_mut().zip(&scratch.source_keys) {
-        *hashed = hash(key);
-    }
-    for (hashed, key) in scratch.destinations.iter_mut().zip(&scratch.destination_keys) {
-        *hashed = hash(key);
-    }
-    let frames = frames.min(BURST);
-    let pairs = scratch.sources[..frames].iter().zip(&scratch.destinations[..frames]);
-    for (source, destination) in pairs {
-        table.prefetch(*source);
-        table.prefetch(*destination);
-    }
-}
-
-/// Counts frames for their VID and notes what the entries of their sources have to say, for a burst that
-/// came in by one place.
-#[inline(always)]
-#[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-fn expect_one(
-    image: &Image,
-    scratch: &mut Scratch,
-    class: &ClassEntry,
-    frames: usize,
-    counters: &CounterWriter,
-) {
-    if class.vid_counter != 0 {
-        let octets = scratch.shapes[..frames].iter().map(|shape| shape.octets()).sum();
-        counters.received_vid(class.vid_counter, frames as u64, octets);
-    }
-    let (clock, member) = (image.ages.clock(class.word.fid()), class.word.member());
-    let sources = scratch.unchanged.iter_mut().zip(&scratch.sources);
-    for (unchanged, source) in sources.take(frames) {
-        *unchanged = image.mac.unchanged(*source, member, clock);
-    }
-}
-
-/// The same for any burst.
-#[inline(always)]
-#[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-fn expect_each(image: &Image, scratch: &mut Scratch, frames: usize, counters: &CounterWriter) {
-    for index in 0..frames.min(BURST) {
-        let (class, source) = (&scratch.classes[index], scratch.sources[index]);
-        if class.vid_counter != 0 && scratch.fates[index] == Fate::FLOOD {
-            counters.received_vid(class.vid_counter, 1, scratch.shapes[index].octets());
-        }
-        let clock = image.ages.clock(class.word.fid());
-        scratch.unchanged[index] = image.mac.unchanged(source, class.word.member(), clock);
-    }
-}
-
-/// Stage 4, for one frame after the other.
+/// Stage 4 for a frame of which something is unusual.
 struct Lookup<'s, F> {
     image: &'s Image,
     interface: &'s InterfaceImage,
@@ -297,7 +191,7 @@ impl<F: Frame> Lookup<'_, F> {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
     fn lookup<K: Kernel>(&mut self, kernel: K, scratch: &Scratch, index: usize) -> Fate {
-        if scratch.destination_keys[index] & GROUP != 0 {
+        if scratch.destination_macs[index] & GROUP != 0 {
             return self.group(kernel, scratch, index);
         }
         if let Some(reason) = self.source(kernel, scratch, index) {
@@ -329,7 +223,7 @@ impl<F: Frame> Lookup<'_, F> {
         index: usize,
     ) -> Option<DropReason> {
         let (source, unchanged) = (scratch.sources[index], scratch.unchanged[index]);
-        if self.image.mac.says(kernel, source, unchanged) {
+        if self.image.mac.homes().says(kernel, source, unchanged) {
             return None;
         }
         self.changed_source(kernel, &scratch.get(index), source)

@@ -7,55 +7,58 @@ use bridge_model::wire::ethernet::{ADDRESSES_LEN, MIN_FRAME_LEN, TAG_LEN};
 use bridge_model::wire::inner::mark_congested;
 
 use super::admit::{Admission, Shape, admit};
-use super::burst::{PREFETCH_AHEAD, special};
 use super::clamp::clamp_mss;
 use super::egress::{Egress, Ingress, Origin};
-use super::parse::parse;
-use super::quick::{Found, enter, quick, vxlan_v4};
-use super::scratch::{Fate, Leaving, Scratch};
+use super::parse::{HEAD, Head, Selector, classify_one, count_received, special, word};
+use super::quick::{Found, quick};
+use super::scratch::{Fate, Leaving, Scratch, for_lanes};
 use super::underlay::{Received, Tunnelled, admit_inner, receive};
-use crate::counters::PortSlot;
+use super::vxlan;
 use crate::events::ProtocolEvent;
-use crate::frame::{BURST, Frame, FrameBurst, Io};
-use crate::image::{Image, InterfaceImage, LinkImage, UnderlayImage};
+use crate::frame::{BURST, Frame, Io};
+use crate::image::{ClassEntry, Image, InterfaceImage, LinkImage, NO_TPID, UnderlayImage};
 
-/// What each frame is, and how many there are for each port.
+/// Notes what each frame is and counts it for its port. The class of all, if they have one.
 ///
-/// Two loops, so that each fits the registers: whom the frames are from, then what they are for.
-#[inline(never)]
+/// Whom the frames are from, what is in them, which bridges they are for: a loop each, so that it fits the registers.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 pub(super) fn classify<F: Frame>(
     image: &Image,
     interface: &InterfaceImage,
-    frames: &mut FrameBurst<F>,
+    frames: &mut [F],
     scratch: &mut Scratch,
     egress: &mut Egress<F>,
     ingress: &Ingress,
-) {
+) -> Option<ClassEntry> {
     let underlay = &image.underlay;
     let mut found = [Found::NONE; BURST];
     let link = underlay.links.iter().find(|link| link.interface == ingress.interface);
-    let link = link.filter(|link| is_class_of(interface, link));
-    match link {
-        Some(link) if link.vlan == 0 => outer::<UNTAGGED, F>(underlay, link, frames, &mut found),
-        Some(link) => outer::<TAGGED, F>(underlay, link, frames, &mut found),
-        None => {}
+    if let Some(link) = link.filter(|link| is_class_of(interface, link))
+        && !vxlan::senders(underlay, link, frames, scratch, &mut found)
+    {
+        other_senders(underlay, link, frames, scratch, &mut found);
     }
-    scratch.fates = [Fate::FLOOD; BURST];
-    let mut run = Run { port: PortSlot::UNATTRIBUTED, frames: 0, octets: 0 };
-    for (index, (frame, found)) in frames.iter_mut().zip(&found).enumerate().take(BURST) {
-        let (bytes, start) = (frame.bytes(), found.start());
-        let inner = bytes.get(start..).and_then(<[u8]>::first_chunk);
-        let entered = inner.and_then(|inner| enter(underlay, *found, inner, bytes.len()));
-        if let Some(entered) = entered {
-            scratch.put(index, &entered.common());
-            frame.trim_front(start);
-            finish(frame, entered.clamp_mtu);
-        } else {
-            other(image, interface, frame, scratch, index, (egress, ingress));
-        }
-        run.count(scratch.shapes[index], egress, ingress);
+    for_lanes(
+        frames.len(),
+        #[inline(always)]
+        |index| {
+            let found = &mut found[index];
+            let inner = Head::read([scratch.words[0][index], scratch.words[1][index]], 0, NO_TPID);
+            scratch.source_macs[index] = inner.src;
+            scratch.destination_macs[index] = inner.dst;
+            scratch.shapes[index] =
+                Shape::common(scratch.octets[index], None).for_port(found.slot());
+            *found = if inner.selector == Selector::UNTAGGED { *found } else { Found::NONE };
+        },
+    );
+    let mut left = enter(underlay, frames, &found, &mut scratch.classes);
+    while let Some(frame) = frames.get_mut(left.trailing_zeros() as usize) {
+        other(image, interface, frame, scratch, left.trailing_zeros() as usize, (egress, ingress));
+        left &= left - 1;
     }
-    run.end(egress);
+    count_received(interface, &scratch.shapes, frames.len(), &mut egress.counters);
+    scratch.one_class(frames.len())
 }
 
 /// Whether frames with the link's tag, of TPID 0x8100, are the link's.
@@ -68,61 +71,52 @@ fn is_class_of(interface: &InterfaceImage, link: &LinkImage) -> bool {
     class.word.as_underlay() == Some(link.id)
 }
 
-/// Octets of an Ethernet header.
-const UNTAGGED: usize = 14;
-/// The same with a tag.
-const TAGGED: usize = 18;
-
-/// Whom frames in tunnels came from.
+/// Whom frames in other tunnels than the commonest came from, and the first words of what is in them.
 #[inline(never)]
-fn outer<const START: usize, F: Frame>(
+fn other_senders<F: Frame>(
     underlay: &UnderlayImage,
     link: &LinkImage,
-    frames: &FrameBurst<F>,
+    frames: &[F],
+    scratch: &mut Scratch,
     found: &mut [Found; BURST],
 ) {
-    for frame in frames.iter().take(PREFETCH_AHEAD) {
-        frame.prefetch();
-    }
     for (index, (frame, found)) in frames.iter().zip(found).enumerate() {
-        if let Some(next) = frames.get(index + PREFETCH_AHEAD) {
-            next.prefetch();
+        if *found == Found::NONE
+            && frame.is_contiguous()
+            && let Some(from) = quick(underlay, link, frame.bytes())
+            && let Some(inner) = frame.bytes().get(from.start()..from.start() + HEAD)
+        {
+            *found = from;
+            (scratch.words[0][index], scratch.words[1][index]) = (word(inner, 0), word(inner, 8));
         }
-        if !frame.is_contiguous() {
-            continue;
-        }
-        let bytes = frame.bytes();
-        let from = vxlan_v4::<START>(underlay, link, bytes);
-        let from = from.or_else(|| quick(underlay, link, bytes, START - UNTAGGED));
-        *found = from.unwrap_or(Found::NONE);
     }
 }
 
-/// Frames one after the other that count for the same port.
-struct Run {
-    port: PortSlot,
-    frames: u64,
-    octets: u64,
-}
-
-impl Run {
-    #[inline]
-    fn count<F: Frame>(&mut self, shape: Shape, egress: &mut Egress<F>, ingress: &Ingress) {
-        let port = shape.port().unwrap_or(ingress.ports[usize::from(shape.tagged())]);
-        if port != self.port {
-            self.end(egress);
-            *self = Self { port, frames: 0, octets: 0 };
+/// Takes frames out of their tunnels whose senders have a part in their bridges. The others, a bit each.
+#[inline(never)]
+fn enter<F: Frame>(
+    underlay: &UnderlayImage,
+    frames: &mut [F],
+    found: &[Found; BURST],
+    classes: &mut [ClassEntry; BURST],
+) -> u32 {
+    let mut left = 0;
+    for (index, ((frame, found), class)) in frames.iter_mut().zip(found).zip(classes).enumerate() {
+        if let Some(vni) = underlay.vni(found.vni()).filter(|vni| vni.is_up())
+            && let Some(member) = underlay.member(vni, found.column())
+        {
+            *class = ClassEntry { mark: found.mark(), ..vni.class(member) };
+            frame.trim_front(found.start());
+            if frame.octets() < MIN_FRAME_LEN || vni.clamp_mtu != 0 {
+                std::hint::cold_path();
+                finish(frame, vni.clamp_mtu);
+            }
+        } else {
+            std::hint::cold_path();
+            left |= 1 << index;
         }
-        self.frames += 1;
-        self.octets += shape.octets();
     }
-
-    #[inline(never)]
-    fn end<F: Frame>(&self, egress: &mut Egress<F>) {
-        if self.frames > 0 {
-            egress.counters.received(self.port, self.frames, self.octets);
-        }
-    }
+    left
 }
 
 /// A frame that is not the common one in a tunnel: mostly one of a trunk on the same interface.
@@ -138,9 +132,7 @@ fn other<F: Frame>(
     let bytes = frame.bytes();
     if !frame.is_contiguous() {
         special(image, interface, frame, scratch, index);
-    } else if let Some(common) = parse(interface, bytes) {
-        scratch.put(index, &common);
-    } else {
+    } else if !classify_one(interface, bytes, scratch, index) {
         closely(image, interface, frame, scratch, index, to);
     }
 }
@@ -225,7 +217,7 @@ fn unwrap<F: Frame>(
         Ok(mut parsed) => {
             open(frame, tunnelled, parsed.shape.pop());
             parsed.shape = parsed.shape.popped();
-            scratch.put_parsed(index, parsed);
+            scratch.put(index, parsed);
         }
         Err(reason) => {
             let port =
@@ -251,7 +243,7 @@ pub(crate) fn open<F: Frame>(frame: &mut F, tunnelled: &Tunnelled, pop: usize) {
 }
 
 /// What is done to every frame that came in a tunnel.
-#[inline]
+#[inline(never)]
 fn finish<F: Frame>(frame: &mut F, clamp_mtu: u16) {
     if frame.octets() < MIN_FRAME_LEN {
         // A buffer that held the outer headers, too, has room.

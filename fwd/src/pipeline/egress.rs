@@ -331,15 +331,11 @@ impl<F: Frame> Egress<F> {
         if image.has_passing && image.fid(parsed.class.word.fid()).is_passing {
             self.tell_flooded(image, &frame, parsed);
         }
-        let targets = match image.flood(parsed) {
-            Ok(targets) => targets,
-            Err(reason) => return self.drop(io, frame, reason, ingress.origin(shape)),
-        };
         let class = &parsed.class;
         let to = &MemberImage::UNUSED;
         let mut out = Outgoing { image, shape, class, to, ingress, flow: None, aim: Aim::Flood };
         let mut pending = None;
-        for member in targets {
+        for member in image.flood(*class) {
             let Some(to) = pending.replace(member) else { continue };
             if admits(to) {
                 out.to = to;
@@ -351,8 +347,7 @@ impl<F: Frame> Egress<F> {
             }
         }
         let Some(to) = pending else {
-            // The last peer has just gone down.
-            return self.drop(io, frame, DropReason::NoDestination, ingress.origin(shape));
+            return self.drop(io, frame, image.why_no_flood(*class), ingress.origin(shape));
         };
         if !admits(to) {
             self.counters.storm_vid(StormWay::Out, to.vid_counter());
@@ -362,6 +357,8 @@ impl<F: Frame> Egress<F> {
         self.forward_closely(io, frame, &out);
     }
 
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "the body of the loop over a flood list")]
     pub(super) fn forward_copy<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,

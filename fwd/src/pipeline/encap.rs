@@ -252,20 +252,18 @@ fn wrap<F: Frame, W: Wrapping, const LEN: usize>(
     extras: Extras,
 ) -> bool {
     const { assert!(LEN - W::OCTETS == 14 || LEN - W::OCTETS == 18, "an Ethernet header in front") };
-    let addresses: Option<&[u8; ADDRESSES_LEN]> = frame.bytes().first_chunk();
-    let (Some(addresses), Some(template)) = (addresses.copied(), path.header.first_chunk()) else {
-        return true;
-    };
     if !frame.prepend(LEN - pop) {
         return false;
     }
-    let Some((header, inner)) = frame.bytes_mut().split_first_chunk_mut::<LEN>() else {
-        return true;
-    };
-    // Over the tags, if there were any; otherwise they are there already.
-    if let Some(place) = inner.first_chunk_mut() {
-        *place = addresses;
+    let bytes = frame.bytes_mut();
+    // The addresses go over the tags.
+    if pop > 0
+        && let Some(head) = bytes.get_mut(LEN - pop..LEN + ADDRESSES_LEN)
+    {
+        head.copy_within(..ADDRESSES_LEN, pop);
     }
+    let parts = (bytes.split_first_chunk_mut::<LEN>(), path.header.first_chunk());
+    let (Some((header, inner)), Some(template)) = parts else { return true };
     if let Some(mtu) = extras.clamp {
         clamp_mss(inner, mtu);
     }

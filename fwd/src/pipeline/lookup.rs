@@ -1,6 +1,5 @@
 //! Who sent it and where it goes.
 
-use bridge_model::compile::TUNNEL_GROUP;
 use bridge_model::reason::DropReason;
 use bridge_model::types::MemberId;
 use rtrb::Producer;
@@ -36,16 +35,21 @@ pub(crate) fn destination<K: Kernel>(
         return Destination::Drop(DropReason::Hairpin);
     }
     let Some(hit) = image.mac.find(kernel, destination) else { return Destination::Unknown };
-    let index = class.members.index(hit.member());
+    toward(image, class, hit.member())
+}
+
+/// What it means for a frame that came in by `class` that its destination is behind the member with this number.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
+pub(super) fn toward(image: &Image, class: &ClassEntry, number: MemberId) -> Destination {
+    let index = class.members.index(number);
     let Some(member) = image.members.get(index).filter(|to| image.member_is_usable(to)) else {
         return Destination::Unknown;
     };
-    if hit.member() == class.word.member() {
+    if number == class.word.member() {
         return Destination::Drop(DropReason::Hairpin);
     }
-    let group = class.group;
-    if group != 0 && (member.group() == group || group == TUNNEL_GROUP && member.is_in(class.mark))
-    {
+    if member.is_beyond_horizon(class) {
         return Destination::Drop(DropReason::SplitHorizon);
     }
     Destination::Member(index)

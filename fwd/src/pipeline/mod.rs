@@ -3,13 +3,13 @@
 //! A burst of frames from one interface goes through in stages, each a loop over the burst, so that
 //! cache misses of different frames overlap and the instructions of a stage stay hot:
 //!
-//! 1. parse and classify ([`parse`], [`admit`](mod@admit)) with the frames' first lines prefetched ahead.
-//!    On an interface of the underlay, frames in tunnels are taken out here ([`decap`], [`quick`],
+//! 1. parse and classify ([`parse`], [`admit`](mod@admit)).
+//!    On an interface of the underlay, frames in tunnels are taken out here ([`decap`], [`vxlan`], [`quick`],
 //!    [`underlay`]) and are frames like any others from then on;
 //! 2. control frames leave the burst, ahead of data ([`control`]), and so do packets of the underlay's
 //!    protocols ([`protocol`]);
-//! 3. both keys of every frame are hashed and their buckets prefetched;
-//! 4. in the order of arrival: storm control, source check ([`lookup`]), destination. A station that
+//! 3. both keys of every frame are hashed and their buckets prefetched ([`known`]);
+//! 4. in the order of arrival: storm control, source check, destination ([`known`], [`lookup`]). A station that
 //!    moved is found at its new place by the very next frame. Questions for known stations are answered
 //!    ([`suppress`](mod@suppress));
 //! 5. rewrite ([`rewrite`](mod@rewrite)) or encapsulation ([`tunnel`], [`encap`]), of most frames in one go
@@ -26,6 +26,7 @@ mod control;
 mod decap;
 mod egress;
 mod encap;
+mod known;
 mod lookup;
 mod parse;
 mod passing;
@@ -38,6 +39,7 @@ mod scratch;
 mod suppress;
 mod tunnel;
 mod underlay;
+mod vxlan;
 
 use std::sync::Arc;
 
@@ -47,7 +49,7 @@ use rtrb::Producer;
 
 use crate::counters::{CounterWriter, Note, PortSlot};
 use crate::events::{DropSample, ProtocolFrame, PuntFrame};
-use crate::frame::{Frame, FrameBurst, Io};
+use crate::frame::{Frame, FrameBurst, Io, Stage};
 use crate::image::{ClassEntry, ClassWord, MemberImage, Push};
 use crate::mac::{Isa, LearnEvent};
 use crate::publication::ImageReceiver;
@@ -76,7 +78,7 @@ const NO_INTERFACE: InterfaceId = InterfaceId(u16::MAX);
 pub struct WorkerParts {
     /// Where images come from.
     pub receiver: ImageReceiver,
-    /// Stations that are new or have moved, to the learner. 4096 places are plenty.
+    /// Stations that are new or have moved, to the learner: [`LEARN_RING`](crate::LEARN_RING) places.
     pub learn: Producer<LearnEvent>,
     /// Control frames, to the control plane. A place takes about 1.7 KiB; 256 are plenty.
     pub punt: Producer<PuntFrame>,
@@ -154,6 +156,9 @@ impl<F: Frame> Worker<F> {
         now: u64,
     ) {
         self.now = now;
+        if frames.is_empty() {
+            return;
+        }
         let job = Job {
             installed: &mut self.receiver.current,
             reporter: &mut self.reporter,
@@ -166,6 +171,7 @@ impl<F: Frame> Worker<F> {
             now,
         };
         self.isa.run(job);
+        io.passed(Stage::Rewrite);
     }
 
     /// Ends the turn: sends what waits, gives buffers back, publishes counters. `now` is the present and
@@ -175,6 +181,7 @@ impl<F: Frame> Worker<F> {
         self.now = now;
         self.egress.flush(io, now);
         self.egress.counters.publish();
+        io.passed(Stage::Send);
     }
 
     /// Makes counters visible after a turn, as those of frames of other workers. False if a reader

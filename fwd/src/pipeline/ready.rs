@@ -1,19 +1,19 @@
 //! Stage 5 for frames that have one known place to go to and fit: they are rewritten or wrapped where they lie,
 //! so that a burst which leaves by one device can go there as a whole.
 //!
-//! A loop of its own, apart from the lookups, which need all registers themselves.
+//! Each common change has a loop of its own over the burst, in which offsets are constants. Mostly one is needed.
 
 use bridge_model::types::InterfaceId;
 use bridge_model::wire::ethernet::MIN_FRAME_LEN;
 
 use super::egress::octets;
 use super::encap::{Flow, wrap_plainly};
-use super::rewrite::{fits_plainly, rewrite};
+use super::rewrite::{fits_plainly, retag};
 use super::scratch::Scratch;
 use super::tunnel::enter;
 use crate::counters::Note;
-use crate::frame::Frame;
-use crate::image::{ClassEntry, Image, MemberImage};
+use crate::frame::{BURST, Frame};
+use crate::image::{Image, MemberImage, PathImage, Push};
 
 /// Stands for the device of a frame that is not ready: that needs a closer look, goes to many, or nowhere.
 pub(super) const NOT_READY: InterfaceId = InterfaceId(u16::MAX);
@@ -21,61 +21,140 @@ pub(super) const NOT_READY: InterfaceId = InterfaceId(u16::MAX);
 /// Makes frames ready and notes by which device each leaves. The others are as they were, or padded.
 #[inline(never)]
 pub(super) fn make_ready<F: Frame>(image: &Image, frames: &mut [F], scratch: &mut Scratch) {
-    let Scratch { fates, shapes, classes, notes, exits, .. } = scratch;
-    let about = fates.iter().zip(&*shapes).zip(&*classes).zip(notes.iter_mut().zip(exits));
-    for (frame, (((fate, shape), class), (note, exit))) in frames.iter_mut().zip(about) {
-        *exit = NOT_READY;
-        // Any other fate is greater than the number of every member.
-        let Some(to) = image.members.get(fate.member()) else { continue };
-        let pop = shape.pop();
-        if to.is_local() {
-            if !fits_plainly(frame, pop, to) || !rewrite(frame, pop, shape.tci(), to) {
-                continue;
-            }
-            *exit = to.interface();
-        } else {
-            let interface = wrap_quickly(image, frame, pop, class, to);
-            let Some(interface) = interface.or_else(|| wrap(image, frame, pop, class, to)) else {
-                continue;
+    scratch.exits = [NOT_READY; BURST];
+    // The changes whose loops have run, a bit each.
+    let mut tried = 0_u32;
+    let mut ready = 0;
+    for index in 0..frames.len().min(BURST) {
+        let Some(to) = member(image, scratch, index) else { continue };
+        let (pop, push) = (scratch.shapes[index].pop(), to.push.count());
+        let change = 1 << (pop + push);
+        if tried & change == 0 {
+            tried |= change;
+            let is_plain = image.peer(to).is_some_and(|(peer, _)| peer.max_plain_frame > 0);
+            ready += match (pop, push) {
+                (0, 0) => retag_all::<F, 0, 0>(image, frames, scratch),
+                (0, 1) => retag_all::<F, 0, 1>(image, frames, scratch),
+                (4, 0) => retag_all::<F, 4, 0>(image, frames, scratch),
+                (4, 1) => retag_all::<F, 4, 1>(image, frames, scratch),
+                (0, Push::TUNNEL) if is_plain => wrap_all::<F, 0>(image, frames, scratch),
+                (4, Push::TUNNEL) if is_plain => wrap_all::<F, 4>(image, frames, scratch),
+                _ => 0,
             };
-            *exit = interface;
+            if ready == frames.len() {
+                return;
+            }
         }
-        *note = Note::new(to.counters(), octets(frame));
+        if push == Push::TUNNEL && scratch.exits[index] == NOT_READY {
+            let (frame, class) = (&mut frames[index], &scratch.classes[index]);
+            let flow = Flow::of(frame.bytes(), pop);
+            if let Ok(exit) = enter(image, frame, (pop, flow), (class.word.fid(), class.mark), to) {
+                scratch.exits[index] = exit;
+                scratch.notes[index] = Note::new(to.counters(), octets(frame));
+            }
+        }
     }
 }
 
-/// The common frame into the common tunnel: VXLAN over IPv4, of which nothing depends on the frame but lengths and
-/// the flow. `None`, and nothing has happened, if it is not so, or the frame cannot leave.
-#[inline(always)]
-#[expect(clippy::inline_always, reason = "the body of a loop")]
-fn wrap_quickly<F: Frame>(
-    image: &Image,
-    frame: &mut F,
-    pop: usize,
-    class: &ClassEntry,
-    to: &MemberImage,
-) -> Option<InterfaceId> {
-    let (peer, vni) = image.peer(to)?;
-    let octets = frame.octets() - pop;
-    let fits = octets <= usize::from(peer.max_frame) && octets >= MIN_FRAME_LEN;
-    if !fits || !peer.is_plain() || to.push.clamps() {
-        return None;
-    }
-    let hash = Flow::of(frame.bytes(), pop).hash;
-    let path = peer.path(hash)?;
-    let key = vni | u32::from(class.mark.0 & peer.mark_mask) << 24;
-    wrap_plainly(frame, pop, (path, path.next_hop.address()?), key, hash).then_some(path.interface)
+/// Where a frame is sent. Any other fate is greater than the number of every member.
+#[inline]
+fn member<'i>(image: &'i Image, scratch: &Scratch, index: usize) -> Option<&'i MemberImage> {
+    image.members.get(scratch.fates[index].member())
 }
 
-/// Any other frame into any other tunnel; `None` if it cannot leave.
+/// Makes the frames ready that lose `POP` octets of tags and get `PUSH` tags; how many.
 #[inline(never)]
-fn wrap<F: Frame>(
+fn retag_all<F: Frame, const POP: usize, const PUSH: usize>(
     image: &Image,
-    frame: &mut F,
-    pop: usize,
-    class: &ClassEntry,
-    to: &MemberImage,
-) -> Option<InterfaceId> {
-    let flow = Flow::of(frame.bytes(), pop);
-    enter(image, frame, (pop, flow), (class.word.fid(), class.mark), to).ok()
+    frames: &mut [F],
+    scratch: &mut Scratch,
+) -> usize {
+    let mut ready = 0;
+    for (index, frame) in (0..BURST).zip(frames) {
+        let shape = scratch.shapes[index];
+        if let Some(&to) = member(image, scratch, index)
+            && (shape.pop(), to.push.count()) == (POP, PUSH)
+            && fits_plainly(frame, (POP, PUSH), &to)
+            && retag(frame, (POP, PUSH), shape.tci(), to.push)
+        {
+            scratch.exits[index] = to.interface();
+            scratch.notes[index] = Note::new(to.counters(), octets(frame));
+            ready += 1;
+        }
+    }
+    ready
+}
+
+/// The same for frames into the common tunnel: VXLAN over IPv4, of which nothing depends on the frame but lengths
+/// and the flow. Three loops, since one would need twice the registers that there are.
+#[inline]
+fn wrap_all<F: Frame, const POP: usize>(
+    image: &Image,
+    frames: &mut [F],
+    scratch: &mut Scratch,
+) -> usize {
+    let mut paths = [None; BURST];
+    hash_flows::<F, POP>(frames, scratch);
+    choose_paths::<POP>(image, scratch, &mut paths[..frames.len().min(BURST)]);
+    put_headers::<F, POP>(frames, scratch, &paths)
+}
+
+#[inline(never)]
+fn hash_flows<F: Frame, const POP: usize>(frames: &[F], scratch: &mut Scratch) {
+    for (index, frame) in (0..BURST).zip(frames) {
+        let bytes = frame.bytes();
+        // One that has to be padded passes for too long. Of the others the compiler knows that all headers are there.
+        scratch.octets[index] = if bytes.len() >= MIN_FRAME_LEN + POP {
+            scratch.flows[index] = Flow::of(bytes, POP).hash;
+            (bytes.len() - POP) as u64
+        } else {
+            u64::MAX
+        };
+    }
+}
+
+#[inline(never)]
+fn choose_paths<'i, const POP: usize>(
+    image: &'i Image,
+    scratch: &mut Scratch,
+    paths: &mut [Option<&'i PathImage>],
+) {
+    for (index, path) in (0..BURST).zip(paths) {
+        if let Some(to) = member(image, scratch, index)
+            && let Some((peer, vni)) = image.peer(to)
+            && scratch.shapes[index].pop() == POP
+            && scratch.octets[index] <= u64::from(peer.max_plain_frame)
+            && !to.push.clamps()
+        {
+            *path = peer.path(scratch.flows[index]);
+            scratch.tunnel_keys[index] = peer.key(vni, scratch.classes[index].mark);
+            scratch.notes[index] = Note::new(to.counters(), 0);
+        }
+    }
+}
+
+#[inline(never)]
+fn put_headers<F: Frame, const POP: usize>(
+    frames: &mut [F],
+    scratch: &mut Scratch,
+    paths: &[Option<&PathImage>; BURST],
+) -> usize {
+    let mut ready = 0;
+    for (index, frame) in (0..BURST).zip(frames) {
+        if let Some(path) = paths[index]
+            && let Some(next_hop) = path.next_hop.address()
+            && wrap_plainly(
+                frame,
+                POP,
+                (path, next_hop),
+                scratch.tunnel_keys[index],
+                scratch.flows[index],
+            )
+        {
+            scratch.exits[index] = path.interface;
+            scratch.notes[index] = Note::new(scratch.notes[index].counters(), octets(frame));
+            ready += 1;
+        }
+    }
+    ready
 }

@@ -3,27 +3,29 @@
 use bridge_model::wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, MAX_TAGS, MIN_FRAME_LEN, TAG_LEN};
 
 use crate::frame::Frame;
-use crate::image::MemberImage;
+use crate::image::{MemberImage, Push};
 
 /// Whether the frame, with `pop` octets of tags taken off and the member's put on, is within the
 /// egress MTU.
 #[inline]
 pub(crate) fn fits<F: Frame>(frame: &F, pop: usize, to: &MemberImage) -> bool {
-    fits_plainly(frame, pop, to) || fits_without_tags(frame.bytes(), pop, after(frame, pop, to), to)
+    let change = (pop, to.push.count());
+    fits_plainly(frame, change, to)
+        || fits_without_tags(frame.bytes(), pop, after(frame, change), to)
 }
 
 /// The same for a frame that fits even if its tags count. Never of a tunnel, whose MTU is 0.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-pub(super) fn fits_plainly<F: Frame>(frame: &F, pop: usize, to: &MemberImage) -> bool {
-    after(frame, pop, to) <= to.mtu() + HEADER_LEN
+pub(super) fn fits_plainly<F: Frame>(frame: &F, change: (usize, usize), to: &MemberImage) -> bool {
+    after(frame, change) <= to.mtu() + HEADER_LEN
 }
 
-/// Octets of the frame with `pop` octets of tags taken off and the member's put on.
+/// Octets of the frame with `pop` octets of tags taken off and `tags` put on.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "a few instructions")]
-fn after<F: Frame>(frame: &F, pop: usize, to: &MemberImage) -> usize {
-    frame.octets() + to.push.count() * TAG_LEN - pop
+fn after<F: Frame>(frame: &F, (pop, tags): (usize, usize)) -> usize {
+    frame.octets() + tags * TAG_LEN - pop
 }
 
 #[inline(never)]
@@ -42,47 +44,49 @@ fn fits_without_tags(frame: &[u8], pop: usize, after: usize, to: &MemberImage) -
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 pub(crate) fn rewrite<F: Frame>(frame: &mut F, pop: usize, tci: u16, to: &MemberImage) -> bool {
-    match (pop, to.push.count()) {
+    retag(frame, (pop, to.push.count()), tci, to.push)
+}
+
+/// The same where the `change`, octets that go and tags that come, may be known to the compiler.
+#[inline(always)]
+pub(super) fn retag<F: Frame>(frame: &mut F, change: (usize, usize), tci: u16, push: Push) -> bool {
+    const TAGGED: usize = ADDRESSES_LEN + TAG_LEN;
+    // The buffer's header changes before the frame does, or it would be read again.
+    match change {
         (0, 0) => true,
         (4, 0) => {
-            if let Some(head) = frame.bytes_mut().first_chunk_mut::<{ ADDRESSES_LEN + 4 }>() {
-                let addresses: [u8; ADDRESSES_LEN] = addresses(head);
-                head[4..].copy_from_slice(&addresses);
+            let head = frame.bytes().get(..TAGGED).and_then(<[u8]>::first_chunk::<ADDRESSES_LEN>);
+            let Some(&addresses) = head else { return true };
+            frame.trim_front(TAG_LEN);
+            if let Some(head) = frame.bytes_mut().first_chunk_mut() {
+                *head = addresses;
             }
-            frame.trim_front(4);
             pad(frame)
         }
         (0, 1) => {
-            if !frame.prepend(4) {
+            if !frame.prepend(TAG_LEN) {
                 return false;
             }
-            if let Some(head) = frame.bytes_mut().first_chunk_mut::<{ ADDRESSES_LEN + 4 }>() {
-                let [_, _, _, _, addresses @ ..] = *head;
-                head[..ADDRESSES_LEN].copy_from_slice(&addresses);
-                head[ADDRESSES_LEN..].copy_from_slice(&to.push.outer(tci));
+            if let Some(head) = frame.bytes_mut().first_chunk_mut::<TAGGED>() {
+                head.copy_within(TAG_LEN.., 0);
+                head[ADDRESSES_LEN..].copy_from_slice(&push.outer(tci));
             }
             true
         }
         (4, 1) => {
-            if let Some(head) = frame.bytes_mut().first_chunk_mut::<{ ADDRESSES_LEN + 4 }>() {
-                head[ADDRESSES_LEN..].copy_from_slice(&to.push.outer(tci));
+            if let Some(head) = frame.bytes_mut().first_chunk_mut::<TAGGED>() {
+                head[ADDRESSES_LEN..].copy_from_slice(&push.outer(tci));
             }
             true
         }
-        _ => rewrite_any(frame, pop, tci, to),
+        (pop, _) => rewrite_any(frame, pop, tci, push),
     }
-}
-
-#[inline(always)]
-#[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-fn addresses<const N: usize>(head: &[u8; N]) -> [u8; ADDRESSES_LEN] {
-    std::array::from_fn(|octet| head[octet])
 }
 
 /// Any combination, one step after the other.
 #[inline(never)]
-fn rewrite_any<F: Frame>(frame: &mut F, pop: usize, tci: u16, to: &MemberImage) -> bool {
-    let push = to.push.count() * TAG_LEN;
+fn rewrite_any<F: Frame>(frame: &mut F, pop: usize, tci: u16, new: Push) -> bool {
+    let push = new.count() * TAG_LEN;
     if push > pop && !frame.prepend(push - pop) {
         return false;
     }
@@ -94,7 +98,7 @@ fn rewrite_any<F: Frame>(frame: &mut F, pop: usize, tci: u16, to: &MemberImage) 
     if bytes.len() >= start + ADDRESSES_LEN + push {
         bytes.copy_within(from..from + ADDRESSES_LEN, start);
         let tags = &mut bytes[start + ADDRESSES_LEN..][..push];
-        let pair = [to.push.outer(tci), to.push.inner(tci)];
+        let pair = [new.outer(tci), new.inner(tci)];
         for (place, tag) in tags.chunks_exact_mut(TAG_LEN).zip(pair) {
             place.copy_from_slice(&tag);
         }

@@ -39,7 +39,7 @@ pub(crate) fn enter<F: Frame>(
     }
     let way = Way::find(peer, flow, frame.octets() - pop)?;
     let clamp = to.push.clamps().then(|| image.fid(fid).clamp_mtu);
-    let key = vni | u32::from(mark.0 & peer.mark_mask) << 24;
+    let key = peer.key(vni, mark);
     if !encapsulate(frame, pop, (peer, key), &way, clamp) {
         return Err(DropReason::NoBuffer);
     }
@@ -68,6 +68,7 @@ impl<F: Frame> Egress<F> {
     }
 
     /// The same for a copy of a frame, which is made only if it can be sent.
+    #[inline(never)]
     pub(super) fn tunnel_copy<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,

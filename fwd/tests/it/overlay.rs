@@ -6,6 +6,7 @@ mod corpus;
 mod inner;
 mod outer;
 mod site;
+mod steady;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;

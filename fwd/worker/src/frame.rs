@@ -83,9 +83,4 @@ impl Frame for MbufFrame {
             Some(missing) => self.0.append_zeros(narrow(missing)),
         }
     }
-
-    #[inline]
-    fn prefetch(&self) {
-        self.0.prefetch();
-    }
 }

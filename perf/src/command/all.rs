@@ -9,6 +9,7 @@ use perf::suite::figure::{Size, Status};
 use perf::suite::{self, Plan};
 
 #[derive(Debug, Args)]
+#[command(args_override_self = true)]
 pub(crate) struct All {
     /// Only these rows, such as P1,P7.
     #[arg(long, value_delimiter = ',', value_parser = row)]
@@ -19,7 +20,7 @@ pub(crate) struct All {
     /// Hardly anything: shows that every row works, the figures mean nothing.
     #[arg(long, conflicts_with = "quick")]
     smoke: bool,
-    /// Where `result.json`, `figures.csv`, `report.html` and `summary.svg` go.
+    /// Where `result.json`, `figures.csv`, `figures.md`, `report.html` and `summary.svg` go.
     #[arg(long, value_name = "FOLDER", default_value = "target/bench")]
     folder: PathBuf,
     /// `sluiced`, without which P1 and P7 are left out.
@@ -31,6 +32,9 @@ pub(crate) struct All {
     /// `scripts/bench`, without which P9, P10 and P12 are left out.
     #[arg(long, value_name = "FILE")]
     bench: Option<PathBuf>,
+    /// A program that runs one more device to compare with, such as VPP: see perf/devices/lib.sh.
+    #[arg(long, value_name = "PROGRAM")]
+    peer: Vec<PathBuf>,
     /// The CPU that the generator polls on.
     #[arg(long, default_value_t = 0)]
     generator_cpu: u32,
@@ -40,9 +44,8 @@ pub(crate) struct All {
 }
 
 fn row(text: &str) -> Result<String, String> {
-    let row = text.to_uppercase();
-    let known = suite::rows().any(|known| known == row);
-    known.then_some(row).ok_or_else(|| "write rows from P1 to P12".to_owned())
+    let row = suite::rows().find(|row| row.eq_ignore_ascii_case(text));
+    row.map(str::to_owned).ok_or_else(|| "write P1 to P12, stages or ablation".to_owned())
 }
 
 impl All {
@@ -55,7 +58,7 @@ impl All {
                 _ => Size::Full,
             },
             rows: self.rows.clone(),
-            program: std::env::current_exe().ok(),
+            peers: self.peer.clone(),
             sluiced: self.sluiced.clone(),
             generator: self.generator.clone(),
             bench: self.bench.clone(),
@@ -66,11 +69,19 @@ impl All {
         };
         let result = suite::run(&plan, &self.folder, &progress)?;
         let mut out = io::stdout().lock();
-        for row in &result.rows {
-            writeln!(out, "{:<4} {}", row.id, row.status)?;
+        if plan.size != Size::Smoke {
+            writeln!(out, "{}", perf::page::tables(&result))?;
+        }
+        let (mut passed, mut failed) = (0, 0);
+        for row in result.rows.iter().filter(|row| plan.asks_for(&row.id)) {
+            writeln!(out, "{:<8} {}", row.id, row.status)?;
+            passed += u32::from(row.status == Status::Measured);
+            failed += u32::from(matches!(row.status, Status::Failed(_)));
         }
         writeln!(out, "\n{}", self.folder.join("report.html").display())?;
-        let failed = result.rows.iter().any(|row| matches!(row.status, Status::Failed(_)));
-        Ok(if failed { ExitCode::FAILURE } else { ExitCode::SUCCESS })
+        if plan.size == Size::Smoke {
+            writeln!(out, "{passed} passed, {failed} failed")?;
+        }
+        Ok(if failed > 0 { ExitCode::FAILURE } else { ExitCode::SUCCESS })
     }
 }

@@ -125,11 +125,6 @@ impl Frame for PoolFrame {
             None => false,
         }
     }
-
-    #[inline]
-    fn prefetch(&self) {
-        fwd::prefetch(&self.0.data.0[usize::from(HEADROOM)..]);
-    }
 }
 
 /// A sink that takes every buffer back, and the source's store of them.
@@ -185,7 +180,7 @@ impl Sink {
     #[inline]
     pub(super) fn take_back(&mut self, frames: &mut FrameBurst<PoolFrame>) {
         if let Some(slot) = self.pool.get_mut(self.filled) {
-            std::mem::swap(slot, frames);
+            *slot = frames.take();
             self.filled += 1;
         }
     }

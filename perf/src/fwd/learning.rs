@@ -9,7 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use bridge_model::types::{Fid, MemberId};
-use fwd::mac::{Isa, LearnEvent, Statistics};
+use fwd::mac::{Isa, LearnEvent, MacTable, Statistics};
 use serde::Serialize;
 
 use super::rig::{Control, Hand, Room, SceneError};
@@ -33,8 +33,6 @@ fn interfaces() -> [String; 3] {
     ["trunk", "access", "witness"].map(String::from)
 }
 
-/// How long the learner rests between two turns while it learns: as the daemon's thread.
-const PAUSE: Duration = Duration::from_millis(1);
 /// How often a range of rates is halved.
 const STEPS: u32 = 6;
 /// The range that is searched, below the rate at which the worker itself is at its limit.
@@ -109,11 +107,9 @@ fn trial(stations: usize, rate: Option<f64>, isa: Isa) -> Result<Trial, SceneErr
     thread::scope(|scope| {
         let learner = scope.spawn(|| {
             while !done.load(Ordering::Relaxed) {
-                let is_busy = control.turn(clock.elapsed())?;
+                let pause = control.turn(clock.elapsed())?;
                 turns.fetch_add(1, Ordering::Release);
-                if is_busy {
-                    thread::sleep(PAUSE);
-                }
+                thread::sleep(pause);
             }
             Ok(())
         });
@@ -158,7 +154,7 @@ fn send(
     Ok(Trial { rate: sent, flooded: traffic.sink.copies })
 }
 
-/// Waits until the learner has had its turn for everything that was reported.
+/// Waits for three turns of the learner: what it has not taken in by then came too fast, though the ring held it.
 fn settle(turns: &AtomicU64, clock: &Clock) -> Result<(), SceneError> {
     const PATIENCE: f64 = 10.0;
     let (seen, begin) = (turns.load(Ordering::Acquire), clock.ticks());
@@ -173,8 +169,7 @@ fn settle(turns: &AtomicU64, clock: &Clock) -> Result<(), SceneError> {
 
 /// Fills a table of the smallest size until it takes in no more.
 pub fn capacity(isa: Isa) -> Result<CapacityPoint, SceneError> {
-    const LOG2: u32 = 17;
-    let room = Room { log2: LOG2, max_log2: LOG2 };
+    let room = Room::fixed(MacTable::LOG2_MIN);
     let (mut control, _hands) = Control::start(SITE, interfaces(), room, isa, 1)?;
     let mut informant = control.informant();
     let (fid, member) = control.place().ok_or(SceneError::Frame("place of a station"))?;

@@ -6,6 +6,7 @@
 //! is measured in the same run with the forwarder left out (*empty*) and printed beside the result,
 //! never subtracted.
 
+pub mod ablation;
 mod buffer;
 pub mod change;
 pub mod flood;
@@ -52,6 +53,8 @@ impl Effort {
 pub struct Point {
     /// Stations in the MAC table, half of them on each side.
     pub macs: usize,
+    /// The memory of the table.
+    pub table_octets: u64,
     /// In which order they take turns.
     pub order: Order,
     /// The instruction set.
@@ -114,6 +117,7 @@ fn point(
     }
     Ok(Point {
         macs: scene.macs(),
+        table_octets: scene.table_octets(),
         order,
         kernel: isa.name(),
         direction,

@@ -8,11 +8,12 @@ use bridge_model::compile::{
 };
 use bridge_model::site;
 use bridge_model::topology::Topology;
-use bridge_model::types::{Epoch, Fid, InvalidName, MacAddr, MemberId, Name};
+use bridge_model::types::{Epoch, Fid, InterfaceId, InvalidName, MacAddr, MemberId, Name};
 use fwd::counters::{CounterLayout, CounterSlots, WorkerCounters, counters};
-use fwd::mac::{Isa, LearnEvent, Seed, TableError};
+use fwd::mac::{Isa, LearnEvent, MacWriter, Seed, TableError};
 use fwd::{
-    Image, ImageError, Learner, LearnerOptions, Publisher, Worker, WorkerParts, publication,
+    FrameBurst, Image, ImageError, Io, LEARN_RING, Learner, LearnerOptions, Publisher, Worker,
+    WorkerParts, publication,
 };
 use rtrb::{Producer, RingBuffer};
 
@@ -55,6 +56,9 @@ pub enum SceneError {
         /// Copies that had to be made.
         expected_copies: u64,
     },
+    /// Frames vanished, or came from nowhere.
+    #[error("the counters of the forwarder do not add up")]
+    Unbalanced,
     /// Learning took longer than it may.
     #[error("{learned} of {stations} stations were learned")]
     NotLearned {
@@ -69,10 +73,20 @@ pub enum SceneError {
     /// Something that takes microseconds did not happen within seconds.
     #[error("waited in vain until {0}")]
     Late(&'static str),
+    /// The kernel would not leave out huge pages.
+    #[error("cannot turn transparent huge pages off for this process: {0}")]
+    Pages(nix::Error),
 }
 
-/// Places in the ring from a worker to the learner, as in the daemon.
-const LEARN_RING: usize = 4096;
+impl SceneError {
+    /// Between known stations every frame is sent, and none is copied.
+    pub(super) const fn unless_all_left(offered: u64, sent: u64, copies: u64) -> Result<(), Self> {
+        if sent == offered && copies == 0 {
+            return Ok(());
+        }
+        Err(Self::Lost { offered, sent, expected: offered, copies, expected_copies: 0 })
+    }
+}
 
 /// How large the MAC table is.
 #[derive(Clone, Copy, Debug)]
@@ -84,10 +98,15 @@ pub(super) struct Room {
 }
 
 impl Room {
-    /// So many stations fill it to at most a half, as growth keeps it.
-    pub(super) fn for_stations(stations: usize) -> Self {
-        let log2 = (stations * 2 / 7).next_power_of_two().ilog2().max(17);
+    /// Of a table that does not grow.
+    pub(super) const fn fixed(log2: u32) -> Self {
         Self { log2, max_log2: log2 }
+    }
+
+    /// What a table has grown to when it holds so many stations, in a daemon that is told to expect 100 million.
+    pub(super) fn for_stations(stations: usize) -> Self {
+        let most = MacWriter::log2_for(stations.max(100_000_000) as u64);
+        Self::fixed(MacWriter::log2_for(stations as u64 * 5 / 4).min(most))
     }
 }
 
@@ -110,9 +129,27 @@ pub(super) struct Control {
 pub(super) struct Hand {
     pub(super) worker: Worker<PoolFrame>,
     pub(super) counters: Arc<WorkerCounters>,
+    /// Its time: a count of turns.
+    ticks: u64,
 }
 
 impl Hand {
+    /// A turn of the worker for each burst.
+    #[inline]
+    pub(super) fn forward(
+        &mut self,
+        io: &mut impl Io<Frame = PoolFrame>,
+        ingress: InterfaceId,
+        bursts: &mut [FrameBurst<PoolFrame>],
+    ) {
+        for burst in bursts {
+            self.ticks += 1;
+            self.worker.poll_image();
+            self.worker.burst(io, ingress, burst, self.ticks);
+            self.worker.flush(io, self.ticks);
+        }
+    }
+
     /// Every frame ended somewhere.
     pub(super) fn is_balanced(&self) -> bool {
         self.counters.snapshot().accounting().difference() == 0
@@ -174,7 +211,7 @@ impl Control {
                 interfaces: tables.interfaces.len(),
                 ticks_per_second: TICKS_PER_SECOND,
             });
-            Hand { worker, counters }
+            Hand { worker, counters, ticks: 0 }
         };
         let hands = receivers.into_iter().map(hand).collect();
         let is_quiesced = false;
@@ -241,9 +278,10 @@ impl Control {
         self.publisher.is_quiescent()
     }
 
-    /// What the daemon's threads do all the time. True if anything was learned.
-    pub(super) fn turn(&mut self, now: Duration) -> Result<bool, SceneError> {
+    /// What the daemon's threads do all the time. How long the learner would rest now.
+    pub(super) fn turn(&mut self, now: Duration) -> Result<Duration, SceneError> {
         let turn = self.learner.turn(now);
+        let pause = turn.pause();
         if let Some(released) = turn.released {
             self.numbering.release(&released.members, &released.fids);
         }
@@ -255,7 +293,7 @@ impl Control {
             self.learner.quiesced();
             self.is_quiesced = true;
         }
-        Ok(turn.learned + turn.moved + turn.refused > 0)
+        Ok(pause)
     }
 }
 
@@ -277,7 +315,15 @@ impl Rig {
         stations: usize,
         isa: Isa,
     ) -> Result<Self, SceneError> {
-        let room = Room::for_stations(stations);
+        Self::with_room(site, interfaces, Room::for_stations(stations), isa)
+    }
+
+    pub(super) fn with_room(
+        site: &str,
+        interfaces: impl IntoIterator<Item = String>,
+        room: Room,
+        isa: Isa,
+    ) -> Result<Self, SceneError> {
         let (control, hands) = Control::start(site, interfaces, room, isa, 1)?;
         let hand = hands.into_iter().next().ok_or(SceneError::Thread)?;
         Ok(Self { control, hand })

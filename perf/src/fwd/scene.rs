@@ -6,7 +6,8 @@ use std::time::Duration;
 use fwd::frame::BURST;
 use fwd::mac::Isa;
 
-use super::rig::{Control, Hand, Rig, SceneError};
+use super::ablation::Batch;
+use super::rig::{Control, Hand, Rig, Room, SceneError};
 use super::traffic::{Direction, Order, Run, Traffic};
 
 /// Trunk and access port of one bridge. A flush makes every station unknown at once, which is not to be limited here.
@@ -34,8 +35,17 @@ pub struct Scene {
 impl Scene {
     /// A forwarder that has learned `macs` stations, half on each side (at least one).
     pub fn new(macs: usize, order: Order, isa: Isa) -> Result<Self, SceneError> {
+        Self::with_room(macs, order, isa, Room::for_stations(macs))
+    }
+
+    pub(super) fn with_room(
+        macs: usize,
+        order: Order,
+        isa: Isa,
+        room: Room,
+    ) -> Result<Self, SceneError> {
         let stations = (macs / 2).max(1);
-        let mut rig = Rig::new(SITE, interfaces(), 2 * stations, isa)?;
+        let mut rig = Rig::with_room(SITE, interfaces(), room, isa)?;
         let mut traffic = Traffic::new(order.of(stations));
         learn(&mut rig.control, &mut rig.hand, &mut traffic)?;
         Ok(Self { rig, traffic })
@@ -44,6 +54,16 @@ impl Scene {
     /// Stations in the table.
     pub fn macs(&self) -> usize {
         2 * self.traffic.order.len()
+    }
+
+    /// The memory of the table.
+    pub(super) fn table_octets(&self) -> u64 {
+        self.rig.control.image.mac_table().octets()
+    }
+
+    /// Makes a batch for somebody else to forward.
+    pub(super) fn batch(&mut self, direction: Direction) -> Batch<'_> {
+        self.traffic.batch(&mut self.rig.hand, direction)
     }
 
     /// Forwards `bursts` bursts.
@@ -103,7 +123,7 @@ pub(super) fn crew(
     workers: usize,
 ) -> Result<(Control, Vec<(Hand, Traffic)>), SceneError> {
     let stations = (macs / 2).max(1);
-    let room = super::rig::Room::for_stations(2 * stations);
+    let room = Room::for_stations(2 * stations);
     let (mut control, mut hands) = Control::start(SITE, interfaces(), room, isa, workers)?;
     let order = Order::Random.of(stations);
     if let Some(first) = hands.first_mut() {

@@ -6,6 +6,7 @@ use bridge_model::types::InterfaceId;
 use fwd::frame::{BURST, FrameBurst, Io as _};
 use serde::Serialize;
 
+use super::ablation::Batch;
 use super::buffer::{PoolFrame, Sink};
 use super::rig::{Hand, SceneError, shuffled};
 use crate::stats::{as_float, undisturbed};
@@ -162,14 +163,13 @@ pub(super) struct Traffic {
     pub(super) order: Arc<[u32]>,
     pub(super) next: usize,
     pub(super) pairs: Pairs,
-    ticks: u64,
 }
 
 impl Traffic {
     /// Between the stations with these numbers on either side.
     pub(super) fn new(order: Arc<[u32]>) -> Self {
         let waiting = (0..BATCH).map(|_| FrameBurst::new()).collect();
-        Self { sink: Sink::new(BATCH), waiting, order, next: 0, pairs: Pairs::Spread, ticks: 0 }
+        Self { sink: Sink::new(BATCH), waiting, order, next: 0, pairs: Pairs::Spread }
     }
 
     /// Makes a batch of frames.
@@ -201,12 +201,14 @@ impl Traffic {
     /// Forwards the batch.
     #[inline]
     pub(super) fn forward(&mut self, hand: &mut Hand, direction: Direction) {
-        for burst in &mut self.waiting {
-            self.ticks += 1;
-            hand.worker.poll_image();
-            hand.worker.burst(&mut self.sink, direction.ingress(), burst, self.ticks);
-            hand.worker.flush(&mut self.sink, self.ticks);
-        }
+        hand.forward(&mut self.sink, direction.ingress(), &mut self.waiting);
+    }
+
+    /// Makes a batch for somebody else to forward.
+    pub(super) fn batch<'s>(&'s mut self, hand: &'s mut Hand, direction: Direction) -> Batch<'s> {
+        self.fill(direction);
+        let ends = (direction.ingress(), direction.egress());
+        Batch { hand, bursts: &mut self.waiting, ends, sink: &mut self.sink }
     }
 
     /// The forwarder and nothing else: what runs in here is what `instructions` counts.
@@ -248,11 +250,8 @@ impl Traffic {
         let offered = frames(batches);
         let egress = direction.egress().index();
         let (sent, copies) = (self.sink.sent[egress] - sent[egress], self.sink.copies);
-        if sent != offered || copies != 0 || !hand.is_balanced() {
-            let (expected, expected_copies) = (offered, 0);
-            return Err(SceneError::Lost { offered, sent, expected, copies, expected_copies });
-        }
-        Ok(times.run(sent))
+        SceneError::unless_all_left(offered, sent, copies)?;
+        hand.is_balanced().then(|| times.run(sent)).ok_or(SceneError::Unbalanced)
     }
 
     /// The same without the forwarder: the source fills, the sink takes back.

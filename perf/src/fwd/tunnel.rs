@@ -11,6 +11,7 @@ use fwd::mac::Isa;
 use serde::Serialize;
 
 use super::Effort;
+use super::ablation::Batch;
 use super::buffer::{PoolFrame, Sink};
 use super::rig::{self, Rig, SceneError};
 use super::traffic::{BATCH, Run, Times, frames};
@@ -271,7 +272,7 @@ fn wrapped(
 
 /// A gateway with everything learned, ready to be measured.
 #[derive(Debug)]
-struct Scene {
+pub(super) struct Scene {
     rig: Rig,
     sink: Sink,
     /// Received, not yet forwarded.
@@ -281,11 +282,14 @@ struct Scene {
     /// Stations of each side, in random order.
     order: Box<[u32]>,
     next: usize,
-    ticks: u64,
 }
 
 impl Scene {
-    fn new(wrapping: Wrapping, (vlans, macs): (u16, usize), isa: Isa) -> Result<Self, SceneError> {
+    pub(super) fn new(
+        wrapping: Wrapping,
+        (vlans, macs): (u16, usize),
+        isa: Isa,
+    ) -> Result<Self, SceneError> {
         let vlans = vlans.clamp(1, 4094);
         let stations = (macs / 2).max(usize::from(vlans));
         let interfaces = ["trunk", "up"].map(String::from);
@@ -311,7 +315,6 @@ impl Scene {
             frames,
             order: rig::shuffled(stations),
             next: 0,
-            ticks: 0,
         };
         scene.learn()?;
         Ok(scene)
@@ -358,12 +361,14 @@ impl Scene {
 
     #[inline]
     fn forward(&mut self, way: Way) {
-        for burst in &mut self.waiting {
-            self.ticks += 1;
-            self.rig.hand.worker.poll_image();
-            self.rig.hand.worker.burst(&mut self.sink, way.ends().0, burst, self.ticks);
-            self.rig.hand.worker.flush(&mut self.sink, self.ticks);
-        }
+        self.rig.hand.forward(&mut self.sink, way.ends().0, &mut self.waiting);
+    }
+
+    /// Makes a batch for somebody else to forward.
+    pub(super) fn batch(&mut self, way: Way) -> Batch<'_> {
+        self.fill(way);
+        let (hand, ends) = (&mut self.rig.hand, way.ends());
+        Batch { hand, bursts: &mut self.waiting, ends, sink: &mut self.sink }
     }
 
     /// The forwarder and nothing else: what runs in here is what `instructions` counts.
@@ -396,11 +401,8 @@ impl Scene {
         let offered = frames(batches);
         let egress = way.ends().1.index();
         let (sent, copies) = (self.sink.sent[egress] - sent[egress], self.sink.copies);
-        if sent != offered || copies != 0 || !self.rig.hand.is_balanced() {
-            let (expected, expected_copies) = (offered, 0);
-            return Err(SceneError::Lost { offered, sent, expected, copies, expected_copies });
-        }
-        Ok(times.run(sent))
+        SceneError::unless_all_left(offered, sent, copies)?;
+        self.rig.hand.is_balanced().then(|| times.run(sent)).ok_or(SceneError::Unbalanced)
     }
 
     /// The same without the forwarder: the source fills, the sink takes back.

@@ -54,19 +54,6 @@ impl Scene {
         self.to_possible_value().map(|value| value.get_name().to_owned()).unwrap_or_default()
     }
 
-    /// As a report calls it.
-    pub const fn title(self) -> &'static str {
-        match self {
-            Self::VlanPop => "trunk -> access",
-            Self::VlanPush => "access -> trunk",
-            Self::VlanTrain => "trunk -> access, one flow",
-            Self::VxlanEncap => "VLAN -> VXLAN",
-            Self::VxlanDecap => "VXLAN -> VLAN",
-            Self::FloodPorts => "broadcast to ports",
-            Self::FloodTunnels => "broadcast to tunnels",
-        }
-    }
-
     /// Runs it; how many frames left while the forwarder was counted.
     pub fn run(self, isa: Isa) -> Result<u64, SceneError> {
         let vlan = |direction, stations| fwd::count(direction, stations, isa, BURSTS);
@@ -82,38 +69,6 @@ impl Scene {
             Self::FloodTunnels => flood(Target::Tunnels),
         }
     }
-}
-
-/// What the instructions of a place are for, in the order of a frame's way.
-pub const STAGES: [&str; 7] = [
-    "read and check the frame",
-    "MAC table",
-    "decide source and destination",
-    "tags and tunnel headers",
-    "send and count",
-    "go through the burst and its buffers",
-    "everything else",
-];
-
-/// Which of the [`STAGES`] a file of the pipeline belongs to.
-pub fn stage(file: &str) -> &'static str {
-    let parts: [&[&str]; 6] = [
-        &["pipeline/parse", "pipeline/admit", "image/class", "pipeline/decap", "pipeline/underlay"],
-        &["fwd/src/mac"],
-        &["pipeline/lookup", "pipeline/recent", "pipeline/suppress"],
-        &[
-            "pipeline/rewrite",
-            "pipeline/encap",
-            "pipeline/tunnel",
-            "pipeline/quick",
-            "model/src/wire",
-        ],
-        &["pipeline/egress", "fwd/src/counters"],
-        &["pipeline/burst", "pipeline/scratch", "perf/src/fwd", "arrayvec"],
-    ];
-    let is_part = |part: &&[&str]| part.iter().any(|name| file.contains(name));
-    let index = parts.iter().position(is_part).unwrap_or(STAGES.len() - 1);
-    STAGES.get(index).copied().unwrap_or_default()
 }
 
 /// What a count came to.

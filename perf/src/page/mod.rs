@@ -2,6 +2,7 @@
 //!
 //! The answer comes first, then what is behind it; how it was measured is folded below each plot.
 
+mod markdown;
 mod plot;
 mod svg;
 #[cfg(test)]
@@ -10,6 +11,7 @@ mod text;
 
 use std::fmt::Write as _;
 
+pub use self::markdown::tables;
 use self::text::{escaped, number, pretty};
 use crate::suite::figure::{Figure, Row, RunResult, Size, Status, Unit};
 
@@ -37,7 +39,8 @@ pub fn report(result: &RunResult) -> String {
 
 /// The main figures as a picture: the gateway beside its peers, or else the pipeline alone.
 pub fn summary(result: &RunResult) -> String {
-    let beside = figures(result, "P1", Unit::MillionFramesPerSecond);
+    let mut beside = figures(result, "P1", Unit::MillionFramesPerSecond);
+    beside.retain(|figure| figure.at.starts_with("1 VLAN"));
     if !beside.is_empty() {
         let title = "Million frames a second on one core, VLAN to access port and back, 64 octets, no network card";
         return plot::picture(title, &beside);
@@ -58,7 +61,7 @@ fn answer(result: &RunResult) -> String {
         figures.find(|figure| figure.series.starts_with(series))
     };
     let rate = find("P1", "Sluice", Unit::MillionFramesPerSecond);
-    let to_peer = find("P1", "Sluice to Open vSwitch", Unit::Times);
+    let to_peer = find("P1", "Sluice to the best peer", Unit::Times);
     let to_drivers = find("P1", "Sluice to testpmd", Unit::Times);
     if let Some(rate) = rate {
         let mut text = format!(
@@ -66,8 +69,9 @@ fn answer(result: &RunResult) -> String {
             number(rate.summary.median)
         );
         let ratio = |figure: Option<&Figure>| figure.map(|figure| figure.summary.median);
-        let to_peer =
-            ratio(to_peer).map(|ratio| format!("{} times as many as Open vSwitch", number(ratio)));
+        let to_peer = ratio(to_peer).map(|ratio| {
+            format!("{} times as many as the best peer measured beside it", number(ratio))
+        });
         let to_drivers = ratio(to_drivers)
             .map(|ratio| format!("{:.0} % of what the drivers alone carry", ratio * 100.0));
         let ratios: Vec<String> = to_peer.into_iter().chain(to_drivers).collect();
@@ -153,15 +157,17 @@ fn section(text: &mut String, row: &Row) {
         "<section id=\"{id}\">\n<h2><span class=\"id\">{id}</span> {}</h2>",
         escaped(&row.question)
     );
-    let mut units: Vec<Unit> = Vec::new();
-    for figure in &row.figures {
-        if !units.contains(&figure.unit) {
-            units.push(figure.unit);
+    // Percentiles are curves, and have a plot of their own.
+    let kind = |figure: &Figure| (figure.unit, plot::percentile(&figure.at).is_some());
+    let mut kinds = Vec::new();
+    for kind in row.figures.iter().map(kind) {
+        if !kinds.contains(&kind) {
+            kinds.push(kind);
         }
     }
-    for unit in units {
+    for one @ (unit, _) in kinds {
         let figures: Vec<&Figure> =
-            row.figures.iter().filter(|figure| figure.unit == unit).collect();
+            row.figures.iter().filter(|figure| kind(figure) == one).collect();
         let better = if unit.more_is_better() { "more is better" } else { "less is better" };
         let _ = writeln!(text, "<h3>{} <small>{better}</small></h3>", unit.name());
         let _ = writeln!(text, "<div class=\"wide\">{}</div>", plot::figures(&figures));
@@ -228,8 +234,8 @@ fn machine(text: &mut String, result: &RunResult) {
         (
             "pages",
             format!(
-                "{} octets, transparent huge pages: {}",
-                machine.page_octets, machine.transparent_hugepages
+                "{} octets, transparent huge pages: {}, free hugepages: {}",
+                machine.page_octets, machine.transparent_hugepages, machine.free_hugepages
             ),
         ),
         ("load when it began", machine.load.clone()),

@@ -31,11 +31,6 @@ pub(super) fn picture(title: &str, figures: &[&Figure]) -> String {
     drawing.file((WIDTH, height), title)
 }
 
-/// Whether something is measured to compare with, and not ours.
-fn is_other(series: &str) -> bool {
-    ["testpmd", "Open vSwitch"].iter().any(|name| series.starts_with(name))
-}
-
 /// One bar for each figure, below the conditions that it belongs to.
 fn bars(figures: &[&Figure], top: f64) -> (Drawing, f64) {
     let mut drawing = Drawing::default();
@@ -58,7 +53,7 @@ fn bars(figures: &[&Figure], top: f64) -> (Drawing, f64) {
             let (summary, middle) = (&figure.summary, y + STEP / 2.0);
             let name = figure.series.replace("->", "→");
             drawing.text("soft", (LEFT - 10.0, middle + 4.0), "end", &name);
-            let class = if is_other(&name) { "other" } else { "ours" };
+            let class = if figure.is_foreign { "other" } else { "ours" };
             let width = place(summary.median) - LEFT;
             drawing.bar(class, (LEFT, middle - BAR / 2.0), (width, BAR));
             if summary.samples.len() > 1 {
@@ -84,7 +79,7 @@ fn bars(figures: &[&Figure], top: f64) -> (Drawing, f64) {
 }
 
 /// The percentile that a name such as `p99.9` or `max` stands for.
-fn percentile(name: &str) -> Option<f64> {
+pub(super) fn percentile(name: &str) -> Option<f64> {
     if name == "max" { Some(100.0) } else { name.strip_prefix('p')?.parse().ok() }
 }
 

@@ -28,13 +28,18 @@ fn figure(series: &str, unit: Unit, value: f64) -> Figure {
 fn the_answer_stands_before_everything_else() {
     let figures = vec![
         figure("Sluice", Unit::MillionFramesPerSecond, 21.54),
-        figure("Sluice to Open vSwitch", Unit::Times, 2.0).aim(1.35),
+        figure("Sluice to the best peer", Unit::Times, 2.0).aim(1.35),
         figure("Sluice to testpmd io", Unit::Times, 0.5).aim(0.65),
     ];
     let page = report(&result(vec![row("P1", Status::Measured, figures)]));
     let answer = page.find("<b>21.5 million frames a second</b>").unwrap();
     assert!(answer < page.find("<h2>").unwrap());
-    assert!(page.contains("port: 2.00 times as many as Open vSwitch and 50 % of what"), "{page}");
+    assert!(
+        page.contains(
+            "port: 2.00 times as many as the best peer measured beside it and 50 % of what"
+        ),
+        "{page}"
+    );
     assert!(page.contains("1 of 2 targets are reached"));
 }
 
@@ -57,7 +62,8 @@ fn percentiles_are_a_curve_and_everything_else_bars() {
     let at = |at: &str| Figure::new("50 % load", at, Unit::Microseconds, Summary::of(vec![9.0]));
     let page = |figures| report(&result(vec![row("P7", Status::Measured, figures)]));
     assert!(page(vec![at("p50"), at("p99.9"), at("max")]).contains("<polyline"));
-    assert!(!page(vec![at("p50"), at("1 station")]).contains("<polyline"));
+    assert!(!page(vec![at("1 station")]).contains("<polyline"));
+    assert_eq!(page(vec![at("p50"), at("1 station")]).matches("<svg").count(), 2);
 }
 
 #[test]

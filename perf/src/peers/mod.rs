@@ -1,57 +1,59 @@
 //! The gateway beside its peers: the same generator, frames and cores, in turns.
 //!
 //! Neighbours and clocks change the speed of a machine within minutes. So the devices take turns, each
-//! ratio is between two measurements of one round, and rates are not shown at all.
+//! ratio is between two measurements of one round.
 //!
 //! The generator has the same driver's work to do as the device, and makes and judges frames besides: with
 //! one core each it is the slower one. So frames pass the device several times, by cables between ports of
 //! its own (a snake test), before they come back.
 
+mod case;
 mod device;
 #[cfg(test)]
 mod tests;
 mod trial;
 
 use std::io;
+use std::path::PathBuf;
 
 use serde::Serialize;
 
 use crate::stats::Summary;
 
-pub use self::device::Device;
+pub use self::case::{Case, Work};
+pub use self::device::{Device, Part};
 pub use self::trial::{Found, Load, Trial};
+
+/// How these figures are taken.
+pub const METHOD: &str = "Two processes joined by two memif links, no network card: the generator polls on one core, the device \
+    on the other, and the devices take turns. Frames of 64 octets go both ways at once, between a trunk and an access port \
+    (1 VLAN) or two trunks (100 VLANs), stations in random order. Each passes the device several times, by cables between \
+    its ports; a frame in a tunnel passes once, and so does one through the Linux bridge, which is reached by veth. Every \
+    frame that comes back is verified. testpmd in io mode looks at no frame: it is what the drivers cost. Ratios are \
+    between measurements of one round.";
 
 /// Why there is no comparison.
 #[derive(Debug, thiserror::Error)]
 pub enum PeersError {
-    /// A device could not be started.
-    #[error("cannot start {device}: {source}")]
-    Start {
+    /// A program is no device under test.
+    #[error("`{} describe`: {reason}; perf/devices/lib.sh says what it has to print", program.display())]
+    Describe {
         /// Which.
-        device: &'static str,
-        /// Why.
-        source: io::Error,
+        program: PathBuf,
+        /// What is wrong.
+        reason: String,
     },
-    /// A device ran and could not be measured.
-    #[error("{device} with {macs} MACs: {reason}\n{log}")]
+    /// A device could not be measured.
+    #[error("{device}, {case}: {reason}\n{log}")]
     Measure {
         /// Which.
-        device: &'static str,
-        /// Stations in all.
-        macs: u32,
+        device: String,
+        /// At what.
+        case: Case,
         /// What the generator said.
         reason: String,
         /// The end of what the device said.
         log: String,
-    },
-    /// Some would use hugepages and some not.
-    #[error(
-        "{free} hugepages are free: the gateway would use them and its peers would not; release \
-         them for this measurement: sysctl vm.nr_hugepages=0"
-    )]
-    Hugepages {
-        /// How many.
-        free: u64,
     },
     /// A file or process of the comparison itself.
     #[error("cannot run the comparison: {0}")]
@@ -61,20 +63,21 @@ pub enum PeersError {
     Result(#[from] serde_json::Error),
 }
 
-/// A device with so many stations, over all rounds.
+/// A device at one case, over all rounds.
 #[derive(Clone, Debug, Serialize)]
 pub struct PeerPoint {
     /// Which device.
-    pub device: Device,
-    /// Stations in all, half of them on each side.
-    pub macs: u32,
-    /// How many times each frame passed the device.
-    pub passes: u32,
+    pub device: String,
+    /// What it is measured for.
+    #[serde(skip)]
+    pub part: Part,
+    /// What it had to do.
+    pub case: Case,
     /// Its rate as a part of that of testpmd in the same round.
-    pub to_testpmd: Summary,
-    /// Its rate as a multiple of that of Open vSwitch in the same round.
-    pub to_open_vswitch: Summary,
-    /// Frames per second of each round, for whoever computes other ratios.
+    pub to_drivers: Summary,
+    /// Its rate as a multiple of that of the best peer in the same round.
+    pub to_best_peer: Summary,
+    /// Frames that it forwarded per second in each round, all passes counted.
     pub rates: Vec<f64>,
     /// Rounds in which the generator was near its own limit: the device is faster than it seems.
     pub generator_limited: usize,
@@ -86,9 +89,9 @@ pub struct PeerPoint {
 
 /// One measurement.
 #[derive(Clone, Copy, Debug)]
-struct Sample {
-    device: Device,
-    macs: u32,
+struct Sample<'d> {
+    device: &'d Device,
+    case: Case,
     round: usize,
     rate: f64,
     generator_limited: bool,
@@ -96,88 +99,67 @@ struct Sample {
     wrong: u64,
 }
 
-/// Measures these devices in turn, `rounds` times with each number of stations. `progress` is told what
-/// comes next.
+/// Measures devices in turn, `rounds` times at each case that they can do. `progress` is told what comes next.
 pub fn measure(
     trial: &Trial,
     devices: &[Device],
-    macs: &[u32],
+    cases: &[Case],
     rounds: usize,
     mut progress: impl FnMut(&str),
 ) -> Result<Vec<PeerPoint>, PeersError> {
-    refuse_hugepages()?;
-    let (asked, mut devices) = (devices, Vec::new());
-    for &device in asked {
-        match device.missing() {
-            None => devices.push(device),
-            Some(package) => {
-                progress(&format!("without {}: install {package} to have it", device.name()));
-            }
+    for Device { name, missing, .. } in devices {
+        if let Some(package) = missing {
+            progress(&format!("without {name}: install {package} to have it"));
         }
     }
+    let turns = cases.iter().flat_map(|case| devices.iter().map(move |device| (device, *case)));
+    let turns = turns
+        .filter(|(device, case)| device.missing.is_none() && device.works.contains(&case.work));
     let mut samples = Vec::new();
     for round in 0..rounds {
-        for &macs in macs {
-            for &device in &devices {
-                let name = device.name();
-                progress(&format!("round {} of {rounds}: {name}, {macs} MACs", round + 1));
-                let verdict = match trial.run(device, macs) {
-                    Ok(verdict) => verdict,
-                    // A busy machine can keep a device from starting in time: the other rounds count.
-                    Err(error @ (PeersError::Start { .. } | PeersError::Measure { .. })) => {
-                        progress(&format!("left out: {error}"));
-                        continue;
-                    }
-                    Err(error) => return Err(error),
-                };
-                samples.push(Sample {
+        for (device, case) in turns.clone() {
+            progress(&format!("round {} of {rounds}: {}, {case}", round + 1, device.name));
+            match trial.run(device, case, &[]) {
+                Ok(verdict) => samples.push(Sample {
                     device,
-                    macs,
+                    case,
                     round,
-                    rate: verdict.steady_rate,
+                    rate: verdict.steady_rate * f64::from(trial.passes(device, case)),
                     generator_limited: verdict.generator_limited,
                     verified: verdict.total.received,
                     wrong: verdict.wrong(),
-                });
+                }),
+                // A busy machine can keep a device from starting in time: the other rounds count.
+                Err(error @ PeersError::Measure { .. }) => progress(&format!("left out: {error}")),
+                Err(error) => return Err(error),
             }
         }
     }
-    let points = macs.iter().flat_map(|macs| devices.iter().map(|device| (*device, *macs)));
-    let point =
-        |(device, macs)| PeerPoint { passes: trial.passes, ..point(&samples, device, macs) };
-    Ok(points.map(point).collect())
+    Ok(turns.map(|(device, case)| point(&samples, device, case)).collect())
 }
 
 /// What the samples of one device say, each compared with its own round.
-fn point(samples: &[Sample], device: Device, macs: u32) -> PeerPoint {
-    let of = |device: Device| {
-        samples.iter().filter(move |sample| sample.device == device && sample.macs == macs)
-    };
-    let ratios = |other: Device| {
-        let pairs = of(device).filter_map(|sample| {
-            let other = of(other).find(|other| other.round == sample.round)?;
-            (other.rate > 0.0).then(|| sample.rate / other.rate)
+fn point(samples: &[Sample<'_>], device: &Device, case: Case) -> PeerPoint {
+    let all = || samples.iter().filter(|sample| sample.case == case);
+    let own = || all().filter(|sample| sample.device == device);
+    let to_best = |part: Part| {
+        let ratios = own().filter_map(|sample| {
+            let others =
+                all().filter(|other| other.round == sample.round && other.device.part == part);
+            let best = others.map(|other| other.rate).fold(0.0, f64::max);
+            (best > 0.0).then(|| sample.rate / best)
         });
-        Summary::of(pairs.collect())
+        Summary::of(ratios.collect())
     };
     PeerPoint {
-        device,
-        macs,
-        passes: 1,
-        to_testpmd: ratios(Device::Testpmd),
-        to_open_vswitch: ratios(Device::OpenVswitch),
-        rates: of(device).map(|sample| sample.rate).collect(),
-        generator_limited: of(device).filter(|sample| sample.generator_limited).count(),
-        verified: of(device).map(|sample| sample.verified).sum(),
-        wrong: of(device).map(|sample| sample.wrong).sum(),
-    }
-}
-
-fn refuse_hugepages() -> Result<(), PeersError> {
-    let text = std::fs::read_to_string("/proc/meminfo").unwrap_or_default();
-    let free = text.lines().find_map(|line| line.strip_prefix("HugePages_Free:"));
-    match free.and_then(|free| free.trim().parse().ok()) {
-        None | Some(0) => Ok(()),
-        Some(free) => Err(PeersError::Hugepages { free }),
+        device: device.name.clone(),
+        part: device.part,
+        case,
+        to_drivers: to_best(Part::Drivers),
+        to_best_peer: to_best(Part::Peer),
+        rates: own().map(|sample| sample.rate).collect(),
+        generator_limited: own().filter(|sample| sample.generator_limited).count(),
+        verified: own().map(|sample| sample.verified).sum(),
+        wrong: own().map(|sample| sample.wrong).sum(),
     }
 }

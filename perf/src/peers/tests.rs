@@ -1,10 +1,15 @@
+use std::os::unix::fs::PermissionsExt as _;
+
 use super::*;
 
 #[test]
-fn a_ratio_is_between_measurements_of_one_round() {
+fn a_ratio_is_between_measurements_of_one_round_and_to_the_best_peer_of_it() {
+    let devices = Device::all(&[]).unwrap();
+    let [drivers, gateway, one, other] = &devices[..] else { panic!("{devices:?}") };
+    let case = Case { work: Work::Access, macs: 1 };
     let sample = |device, round, rate| Sample {
         device,
-        macs: 1,
+        case,
         round,
         rate,
         generator_limited: round == 1,
@@ -13,13 +18,32 @@ fn a_ratio_is_between_measurements_of_one_round() {
     };
     // The machine is ten times as fast in the second round.
     let samples = [
-        sample(Device::Testpmd, 0, 4.0),
-        sample(Device::Sluiced, 0, 2.0),
-        sample(Device::Testpmd, 1, 40.0),
-        sample(Device::Sluiced, 1, 24.0),
+        sample(drivers, 0, 4.0),
+        sample(gateway, 0, 2.0),
+        sample(one, 0, 1.0),
+        sample(other, 0, 0.5),
+        sample(drivers, 1, 40.0),
+        sample(gateway, 1, 24.0),
+        sample(one, 1, 6.0),
+        sample(other, 1, 8.0),
     ];
-    let point = point(&samples, Device::Sluiced, 1);
-    assert_eq!(point.to_testpmd.samples, [0.5, 0.6]);
-    assert_eq!(point.to_open_vswitch, Summary::default());
+    let point = point(&samples, gateway, case);
+    assert_eq!(point.to_drivers.samples, [0.5, 0.6]);
+    assert_eq!(point.to_best_peer.samples, [2.0, 3.0]);
     assert_eq!((point.verified, point.wrong, point.generator_limited), (20, 2, 1));
+}
+
+#[test]
+fn a_device_built_by_hand_is_a_peer_and_is_told_what_is_wrong_with_its_description() {
+    let folder = tempfile::tempdir().unwrap();
+    let ask = |name: &str, says: &str| {
+        let program = folder.path().join(name);
+        std::fs::write(&program, format!("#!/bin/sh\necho '{says}'\n")).unwrap();
+        std::fs::set_permissions(&program, std::fs::Permissions::from_mode(0o755)).unwrap();
+        Device::ask(&program).map_err(|error| error.to_string())
+    };
+    let device = ask("good", "name = \"VPP\"\nworks = [\"encap\"]").unwrap();
+    assert_eq!((device.part, device.works), (Part::Peer, vec![Work::Encap]));
+    assert!(ask("mute", "").unwrap_err().contains("a name and its works"));
+    assert!(ask("odd", "works = [\"route\"]").unwrap_err().contains("`route`"));
 }

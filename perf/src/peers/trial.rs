@@ -10,7 +10,8 @@ use std::time::Duration;
 use serde::Deserialize;
 
 use super::PeersError;
-use super::device::{Device, Place};
+use super::case::{Case, Work};
+use super::device::{Device, Link, Running};
 
 /// How a device is measured.
 #[derive(Clone, Debug)]
@@ -54,6 +55,9 @@ pub struct Found {
     pub partial_loss: f64,
     /// Latencies at parts of the first.
     pub loads: Vec<Load>,
+    /// The longest time in which the gateway did not poll, as it says itself.
+    #[serde(skip)]
+    pub poll_gap: Option<Duration>,
 }
 
 /// Latencies at a load.
@@ -87,89 +91,144 @@ impl Verdict {
 const LOOK: Duration = Duration::from_millis(10);
 const LOOKS: u32 = 2000;
 
+/// The generator's two interfaces.
+const ENDS: [&str; 2] = ["near", "far"];
+
+/// How long every device warms up, and one that asks for more at most, in seconds.
+const WARM_UP: (f64, f64) = (0.3, 6.0);
+
 impl Trial {
-    /// Measures a device with so many stations, half of them on each side.
-    pub(super) fn run(&self, device: Device, macs: u32) -> Result<Verdict, PeersError> {
-        self.run_with(device, macs, &[])
+    /// How many times a frame passes. A host has no tunnel to itself, and the kernel one queue for all its cables.
+    pub(super) fn passes(&self, device: &Device, case: Case) -> u32 {
+        if case.work.has_tunnel() || device.link == Link::Veth { 1 } else { self.passes }
     }
 
     /// Has the generator search the highest rates of the device, and measure latencies below them.
-    pub fn search(&self, device: Device, macs: u32) -> Result<Found, PeersError> {
-        let verdict = self.run_with(device, macs, &["--search"])?;
-        verdict.search.ok_or_else(|| PeersError::Measure {
-            device: device.name(),
-            macs,
+    pub fn search(&self, device: &Device, case: Case) -> Result<Found, PeersError> {
+        self.run(device, case, &["--search"])?.search.ok_or_else(|| PeersError::Measure {
+            device: device.name.clone(),
+            case,
             reason: "the generator searched nothing".to_owned(),
             log: String::new(),
         })
     }
 
-    fn run_with(&self, device: Device, macs: u32, options: &[&str]) -> Result<Verdict, PeersError> {
+    /// Measures a device, with more options for the generator.
+    pub(super) fn run(
+        &self,
+        device: &Device,
+        case: Case,
+        options: &[&str],
+    ) -> Result<Verdict, PeersError> {
         let folder = tempfile::tempdir()?;
-        let result = folder.path().join("result.json");
-        let mut generator =
-            self.generator(folder.path(), &result, device, macs).args(options).spawn()?;
-        // A client that finds no socket gives up.
-        let sockets = ["trunk.sock", "access.sock"].map(|name| folder.path().join(name));
-        let is_up = (0..LOOKS).any(|_| {
-            thread::sleep(LOOK);
-            sockets.iter().all(|socket| socket.exists())
-                || generator.try_wait().is_ok_and(|status| status.is_some())
-        });
-        let place = Place {
-            folder: folder.path(),
-            sluiced: &self.sluiced,
-            cpu: self.device_cpu,
-            helper_cpu: self.generator_cpu,
-            macs,
-            passes: self.passes,
+        let folder = folder.path();
+        let result = folder.join("result.json");
+        let mut generator = self.generator(folder, device, case);
+        generator.args(options).arg("--result").arg(&result).stdout(Stdio::null());
+        let mut program = device.command(self, case, folder)?;
+        match device.link {
+            Link::Memif => over_memif(generator, program, folder)?,
+            Link::Veth => {
+                program.arg(generator.get_program()).args(generator.get_args()).status()?;
+            }
+        }
+        let failed = |reason| PeersError::Measure {
+            device: device.name.clone(),
+            case,
+            reason,
+            log: log(folder),
         };
-        let started =
-            if is_up { device.start(&place) } else { Err(io::ErrorKind::TimedOut.into()) };
-        let _running = started.map_err(|source| {
-            let _ = generator.kill();
-            let _ = generator.wait();
-            PeersError::Start { device: device.name(), source }
-        })?;
-        generator.wait()?;
-        let verdict: Verdict = serde_json::from_str(&fs::read_to_string(&result)?)?;
+        let text = fs::read_to_string(&result)
+            .map_err(|_| failed("the generator did not start".to_owned()))?;
+        let mut verdict: Verdict = serde_json::from_str(&text)?;
+        if let Some(found) = &mut verdict.search {
+            found.poll_gap = poll_gap(folder);
+        }
         let found = verdict.search.as_ref().is_some_and(|found| found.zero_loss > 0.0);
         if verdict.ending == "complete" && (found || verdict.total.received > 0) {
             return Ok(verdict);
         }
-        let reason = verdict.error.unwrap_or_else(|| "no frame came back".to_owned());
-        Err(PeersError::Measure { device: device.name(), macs, reason, log: log(folder.path()) })
+        Err(failed(verdict.error.unwrap_or_else(|| "no frame came back".to_owned())))
     }
 
-    fn generator(&self, folder: &Path, result: &Path, device: Device, macs: u32) -> Command {
-        let stations = (macs / 2).max(1);
-        let arrives = if device.is_bridge() { ["untagged", "100"] } else { ["100", "untagged"] };
-        let [up, down] = arrives;
+    fn generator(&self, folder: &Path, device: &Device, case: Case) -> Command {
         let mut command = Command::new(&self.generator);
-        for name in ["trunk", "access"] {
-            let socket = folder.join(format!("{name}.sock"));
-            command
-                .args(["--interface", &format!("{name}:kind=memif,socket={}", socket.display())]);
+        for end in ENDS {
+            command.arg(match device.link {
+                Link::Memif => {
+                    format!("--interface={end}:kind=memif,socket={}", socket(folder, end).display())
+                }
+                Link::Veth => format!("--interface={end}:kind=af_packet"),
+            });
         }
-        // 64 octets with the frame check sequence when untagged, four more with the tag.
-        let common = format!("stations={stations},order=random");
+        let passes = self.passes(device, case);
+        // How frames are tagged at an end, and their length there: 64 octets with the frame check sequence, and the tag.
+        let vids = format!("{}-{}", Work::FIRST_VID, Work::FIRST_VID + case.work.vlans() - 1);
+        let near = (ENDS[0], vids.as_str(), 64);
+        let far = match case.work {
+            Work::Access if passes % 2 == 1 && !device.keeps_tags => (ENDS[1], "untagged", 60),
+            Work::Access | Work::Trunks => (ENDS[1], vids.as_str(), 64),
+            Work::Encap | Work::Decap => (ENDS[1], vids.as_str(), 60),
+        };
+        let ways = match case.work {
+            Work::Access | Work::Trunks => &[(near, far), (far, near)][..],
+            Work::Encap => &[(near, far)],
+            Work::Decap => &[(far, near)],
+        };
+        let stations = (case.macs / passes / 2).max(1);
+        for ((from, vlan, octets), (to, arrives, _)) in ways {
+            command.arg(format!(
+                "--stream={from}:from={from},to={to},vlan={vlan},arrives={arrives},octets={octets},stations={stations},order=random"
+            ));
+        }
+        if case.work.has_tunnel() {
+            command.arg("--tunnel=far:kind=vxlan,local=192.0.2.2,remote=192.0.2.1");
+        }
+        let warm_up = WARM_UP.0 + device.warm_up_us * f64::from(case.macs) / 1e6;
         command.args([
-            "--stream",
-            &format!("up:from=trunk,to=access,vlan=100,arrives={up},octets=64,{common}"),
-            "--stream",
-            &format!("down:from=access,to=trunk,arrives={down},octets=60,{common}"),
+            format!("--cpu={}", self.generator_cpu),
+            format!("--queues={}", 1 + device.more_queues),
+            format!("--warm-up={}", warm_up.min(WARM_UP.1)),
+            format!("--seconds={}", self.seconds),
+            "--wait=30".to_owned(),
         ]);
-        command.args(["--cpu", &self.generator_cpu.to_string()]);
-        command.args(["--queues", &device.queues().to_string()]);
-        command.args(["--seconds", &self.seconds.to_string(), "--wait", "30", "--result"]);
-        command.arg(result).stdout(Stdio::null());
         command
     }
 }
 
+fn socket(folder: &Path, end: &str) -> PathBuf {
+    folder.join(format!("{end}.sock"))
+}
+
+/// Runs the generator to its end, and the device meanwhile.
+fn over_memif(mut generator: Command, device: Command, folder: &Path) -> io::Result<()> {
+    let mut generator = generator.spawn()?;
+    // A client that finds no socket gives up.
+    for _ in 0..LOOKS {
+        if ENDS.iter().all(|end| socket(folder, end).exists()) || generator.try_wait()?.is_some() {
+            break;
+        }
+        thread::sleep(LOOK);
+    }
+    let running = Running::start(device);
+    if running.is_err() {
+        generator.kill()?;
+    }
+    generator.wait()?;
+    running.map(drop)
+}
+
+/// What the status says that the gateway has left in the folder.
+fn poll_gap(folder: &Path) -> Option<Duration> {
+    let status: serde_json::Value =
+        serde_json::from_slice(&fs::read(folder.join("status.json")).ok()?).ok()?;
+    let seconds = status.pointer("/workers/0/pollGapMax")?.as_str()?.strip_suffix('s')?;
+    Duration::try_from_secs_f64(seconds.parse().ok()?).ok()
+}
+
 /// The last lines of every log in the folder.
 fn log(folder: &Path) -> String {
-    const LINES: usize = 5;
+    const LINES: usize = 10;
     let files = fs::read_dir(folder).into_iter().flatten().flatten().map(|entry| entry.path());
     let logs = files.filter(|path| path.extension().is_some_and(|extension| extension == "log"));
     let ends = logs.map(|path| {

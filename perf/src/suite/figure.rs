@@ -18,8 +18,6 @@ pub enum Unit {
     CyclesPerFrame,
     /// The same for each copy of a flooded frame.
     CyclesPerCopy,
-    /// Instructions for each frame.
-    InstructionsPerFrame,
     /// Millions of frames per second.
     MillionFramesPerSecond,
     /// Thousands of stations per second.
@@ -44,7 +42,6 @@ impl Unit {
         match self {
             Self::CyclesPerFrame => "cycles per frame",
             Self::CyclesPerCopy => "cycles per copy",
-            Self::InstructionsPerFrame => "instructions per frame",
             Self::MillionFramesPerSecond => "million frames/s",
             Self::ThousandStationsPerSecond => "thousand stations/s",
             Self::Times => "times",
@@ -86,6 +83,9 @@ pub struct Figure {
     /// A figure of the same run that helps to judge this one.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub beside: Option<Beside>,
+    /// It is that of another device, measured to compare with.
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    pub is_foreign: bool,
     /// What to know about it, such as *generator-limited*.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
@@ -110,13 +110,22 @@ impl Figure {
         summary: Summary,
     ) -> Self {
         let (series, at) = (series.into(), at.into());
-        Self { series, at, unit, summary, target: None, beside: None, note: None }
+        Self {
+            series,
+            at,
+            unit,
+            summary,
+            target: None,
+            beside: None,
+            is_foreign: false,
+            note: None,
+        }
     }
 
     /// With what it should reach.
     #[must_use]
-    pub const fn aim(mut self, target: f64) -> Self {
-        self.target = Some(target);
+    pub fn aim(mut self, target: impl Into<Option<f64>>) -> Self {
+        self.target = target.into();
         self
     }
 
@@ -165,7 +174,7 @@ impl fmt::Display for Status {
     }
 }
 
-/// One of P1 to P12.
+/// One of P1 to P12, or one that explains them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
     /// By which the targets call it.
@@ -227,7 +236,7 @@ pub struct RunResult {
 
 impl RunResult {
     /// The version that this program writes.
-    pub const FORMAT: u32 = 1;
+    pub const FORMAT: u32 = 2;
 
     /// Replaces the file as a whole: a reader finds the old text or the new one.
     pub fn write(&self, file: &Path) -> io::Result<()> {

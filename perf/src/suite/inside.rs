@@ -1,9 +1,10 @@
 //! Rows that run in this process, without a device.
 
-use std::path::Path;
+use ::fwd::mac::Isa;
 
 use super::figure::{Figure, Size, Unit};
 use super::{Context, Figures};
+use crate::fwd::ablation::{self, Cost};
 use crate::fwd::change::{self, Change};
 use crate::fwd::flood::{self, Target};
 use crate::fwd::hostile;
@@ -11,114 +12,106 @@ use crate::fwd::learning;
 use crate::fwd::scaling;
 use crate::fwd::tunnel::{self, Wrapping};
 use crate::fwd::{self, Direction, Order};
-use crate::instructions::{self, Count, STAGES, Scene};
-use crate::report::grouped;
+use crate::report::{grouped, stations};
 use crate::stats::{Summary, as_float};
 
 /// The empty loop, as reports call it.
 const EMPTY: &str = "empty loop";
 
-fn stations(macs: usize) -> String {
-    if macs == 1 { "1 station".to_owned() } else { format!("{} stations", grouped(macs)) }
-}
+/// The most stations that are tried: a table of 1 GiB.
+const MOST: usize = 100_000_000;
+/// The stations that budgets are for, and the cycles for a VLAN and for VXLAN.
+const BUDGETS: [(usize, f64, f64); 2] = [(1000, 40.0, 60.0), (1_000_000, 80.0, 100.0)];
 
 /// P2.
 pub(super) fn mac_counts(context: &Context<'_>) -> Figures {
     let mut figures = Vec::new();
-    let all = [1000, 1_000_000, 2, 100_000, 10_000, 10_000_000];
+    let all = [1000, 1_000_000, 2, 100_000, 10_000, 10_000_000, MOST];
     let mut counts = context.of(&all, 4).to_vec();
     counts.sort_unstable();
     for macs in counts {
         for order in [Order::Random, Order::Incremental] {
-            if context.plan.size != Size::Full && order == Order::Incremental {
+            if order == Order::Incremental && (context.plan.size != Size::Full || macs == MOST) {
                 continue;
             }
             (context.progress)(&format!("  {}, {}", stations(macs), order.name()));
-            let kernel =
-                (context.plan.size != Size::Full || macs > 1_000_000).then(|| context.isa.name());
+            let budget = BUDGETS.iter().find(|budget| budget.0 == macs && order == Order::Random);
+            let kernel = budget.is_none().then(|| context.isa.name());
             for point in fwd::measure(macs, order, kernel, context.effort())? {
                 let series = format!("{}, {}", point.direction.name(), point.kernel);
                 let at = format!("{}, {} order", stations(point.macs), order.name());
                 let figure = Figure::new(series, at, Unit::CyclesPerFrame, point.forward)
                     .beside(EMPTY, point.empty);
-                let is_best = point.kernel == context.isa.name()
-                    && point.direction == Direction::TrunkToAccess
-                    && order == Order::Random;
-                figures.push(match macs {
-                    1000 if is_best => figure.aim(40.0),
-                    1_000_000 if is_best => figure.aim(80.0),
-                    _ => figure,
-                });
+                let is_main = point.kernel == context.isa.name()
+                    && point.direction == Direction::TrunkToAccess;
+                figures.push(figure.aim(budget.filter(|_| is_main).map(|budget| budget.1)));
+                if is_main && macs == MOST {
+                    let octets =
+                        Summary::of(vec![as_float(point.table_octets) / as_float(MOST as u64)]);
+                    figures.push(
+                        Figure::new("memory", stations(macs), Unit::OctetsPerStation, octets)
+                            .aim(16.0),
+                    );
+                }
             }
         }
     }
-    figures.extend(stages(context, &[Scene::VlanPop, Scene::VlanPush]));
     Ok(figures)
 }
 
-/// Where the instructions of a frame go. Without valgrind there is nothing to say about it.
-fn stages(context: &Context<'_>, scenes: &[Scene]) -> Vec<Figure> {
-    let Some(program) = &context.plan.program else { return Vec::new() };
-    let root = Path::new(env!("CARGO_MANIFEST_DIR")).parent().unwrap_or(Path::new("."));
-    let mut figures = Vec::new();
-    for scene in scenes {
-        let (costs, frames) = match instructions::count(program, *scene, "avx2") {
-            Ok(Count::Counted { costs, frames }) => (costs, frames),
-            Ok(Count::Skipped(why)) => {
-                (context.progress)(&format!("  no instructions: {why}"));
-                continue;
-            }
-            Err(error) => {
-                (context.progress)(&format!("  no instructions: {error}"));
-                continue;
-            }
-        };
-        let places = costs.places(root);
-        // A build without debug information does not say where its instructions come from.
-        if places.iter().all(|place| !root.join(&place.file).exists()) {
-            (context.progress)("  no instructions: build with --release");
-            return Vec::new();
-        }
-        for stage in STAGES {
-            let its = places.iter().filter(|place| instructions::stage(&place.file) == stage);
-            let cost = as_float(its.map(|place| place.cost).sum()) / as_float(frames.max(1));
-            let summary = Summary::of(vec![cost]);
-            figures.push(Figure::new(stage, scene.title(), Unit::InstructionsPerFrame, summary));
-        }
-    }
-    figures
-}
-
-/// P3.
+/// P3, in process.
 pub(super) fn tunnels(context: &Context<'_>) -> Figures {
     let mut figures = Vec::new();
-    let mut scenes = vec![(100, 1000), (1, 1000), (1000, 1000), (4094, 1000), (100, 1_000_000)];
-    scenes.truncate(context.size(1, 3, scenes.len()));
-    scenes.sort_unstable();
-    for wrapping in context.of(&Wrapping::ALL, 1) {
-        for (vlans, macs) in &scenes {
-            (context.progress)(&format!("  {}, {vlans} VLANs", wrapping.name()));
-            let points =
-                tunnel::measure(*wrapping, (*vlans, *macs), context.isa, context.effort())?;
-            for point in points {
-                let series = format!("{}, {}", point.way.name(), wrapping.name());
-                let at = match point.vlans {
+    let scenes = [(100, 1000), (100, 1_000_000), (1, 1000), (1000, 1000), (4094, 1000)];
+    let of_vxlan = context.of(&scenes, 3).iter().map(|scene| (Wrapping::VxlanV4, *scene));
+    let others =
+        context.of(&Wrapping::ALL, 1).iter().skip(1).map(|wrapping| (*wrapping, scenes[0]));
+    for (wrapping, (vlans, macs)) in of_vxlan.chain(others) {
+        (context.progress)(&format!("  {}, {vlans} VLANs", wrapping.name()));
+        let budget = BUDGETS
+            .iter()
+            .find(|budget| (wrapping, vlans, macs) == (Wrapping::VxlanV4, 100, budget.0));
+        let is_main = |isa: &Isa| isa.name() == context.isa.name();
+        for isa in Isa::available().filter(|isa| budget.is_some() || is_main(isa)) {
+            for point in tunnel::measure(wrapping, (vlans, macs), isa, context.effort())? {
+                let series = format!("{}, {}", point.way.name(), point.kernel);
+                let vlans = match vlans {
                     1 => "1 VLAN".to_owned(),
                     vlans => format!("{} VLANs", grouped(usize::from(vlans))),
                 };
-                let at = format!("{at}, {}", stations(point.macs));
+                let at = format!("{}, {vlans}, {}", wrapping.name(), stations(point.macs));
                 let figure = Figure::new(series, at, Unit::CyclesPerFrame, point.forward)
                     .beside(EMPTY, point.empty);
-                figures.push(match (wrapping, point.vlans, macs) {
-                    (Wrapping::VxlanV4, 100, 1000) => figure.aim(60.0),
-                    (Wrapping::VxlanV4, 100, 1_000_000) => figure.aim(100.0),
-                    _ => figure,
-                });
+                figures.push(figure.aim(budget.filter(|_| is_main(&isa)).map(|budget| budget.2)));
             }
         }
     }
-    figures.extend(stages(context, &[Scene::VxlanEncap, Scene::VxlanDecap]));
     Ok(figures)
+}
+
+/// Where the cycles go.
+pub(super) fn stages(context: &Context<'_>) -> Figures {
+    let mut figures = Vec::new();
+    for (macs, ..) in context.of(&BUDGETS, 2) {
+        for (way, costs) in ablation::stages(*macs, context.isa, context.effort())? {
+            figures.extend(of_costs(costs, &format!("{way}, {}", stations(*macs))));
+        }
+    }
+    Ok(figures)
+}
+
+/// What each choice is worth.
+pub(super) fn variants(context: &Context<'_>) -> Figures {
+    let mut figures = Vec::new();
+    for (macs, ..) in context.of(&BUDGETS, 2) {
+        let costs = ablation::variants(*macs, context.isa, context.effort())?;
+        figures.extend(of_costs(costs, &stations(*macs)));
+    }
+    Ok(figures)
+}
+
+fn of_costs(costs: Vec<Cost>, at: &str) -> impl Iterator<Item = Figure> {
+    costs.into_iter().map(move |cost| Figure::new(cost.name, at, Unit::CyclesPerFrame, cost.cycles))
 }
 
 /// P4.
@@ -145,8 +138,8 @@ pub(super) fn floods(context: &Context<'_>) -> Figures {
 
 /// P5.
 pub(super) fn learning(context: &Context<'_>) -> Figures {
-    let count = context.size(5000, 100_000, 500_000);
-    let point = learning::measure(count, context.isa, context.size(1, 1, 9))?;
+    let count = context.size(5000, 500_000, 1_000_000);
+    let point = learning::measure(count, context.isa, context.size(1, 1, 5))?;
     let rate = scaled(&point.rate, 1e-3);
     let room = learning::capacity(context.isa)?;
     let entries = Summary::of(vec![as_float(room.entries)]);
@@ -188,7 +181,7 @@ pub(super) fn changes(context: &Context<'_>) -> Figures {
         figures.push(Figure::new("frames lost", &name, Unit::BadFrames, lost).aim(0.0));
         let effect = Figure::new("until it works", &name, Unit::Microseconds, point.effect_us);
         let is_flush = matches!(change, Change::FlushPort(_));
-        figures.push(if is_flush { effect.aim(1000.0) } else { effect });
+        figures.push(effect.aim(is_flush.then_some(1000.0)));
         figures.push(
             Figure::new("longest time for 512 frames", &name, Unit::Microseconds, point.longest_us)
                 .note("a neighbour on the core counts too"),

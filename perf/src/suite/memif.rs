@@ -3,10 +3,9 @@
 use std::path::PathBuf;
 
 use super::figure::{Figure, Unit};
-use super::inside::scaled;
+use super::inside::{self, scaled};
 use super::{Context, Figures, Stop};
-use crate::peers::{self, Device, PeerPoint, Trial};
-use crate::report::grouped;
+use crate::peers::{self, Case, Device, Part, PeerPoint, Trial, Work};
 use crate::stats::{Summary, as_float};
 
 /// How many times frames pass the device when rates are compared.
@@ -26,84 +25,91 @@ fn trial(context: &Context<'_>, passes: u32, seconds: f64) -> Result<Trial, Stop
     Ok(Trial { generator, sluiced, generator_cpu, device_cpu, seconds, passes })
 }
 
-const fn name(device: Device) -> &'static str {
-    match device {
-        Device::Sluiced => "Sluice",
-        Device::Testpmd => "testpmd io, which looks at no frame",
-        Device::OpenVswitch => "Open vSwitch with DPDK",
-    }
-}
-
 /// What the gateway should reach of testpmd's rate, and how many times as much as the best peer.
-const fn targets(macs: u32) -> Option<(f64, f64)> {
-    match macs {
-        1 => Some((0.65, 1.35)),
-        100_000 => Some((0.50, 2.3)),
-        _ => None,
+const fn targets(case: Case) -> [Option<f64>; 2] {
+    match (case.work, case.macs) {
+        (Work::Access, 1) => [Some(0.65), Some(1.35)],
+        (Work::Access, 100_000) => [Some(0.50), Some(2.3)],
+        (Work::Encap | Work::Decap, 1000) => [None, Some(1.5)],
+        _ => [None, None],
     }
 }
 
 /// P1.
 pub(super) fn beside_peers(context: &Context<'_>) -> Figures {
-    let seconds = as_float(context.size(3, 5, 20) as u64) / 10.0;
-    let trial = trial(context, PASSES, seconds)?;
     let mut macs = context.of(&[1, 100_000, 1000, 1_000_000], 2).to_vec();
     macs.sort_unstable();
-    let devices = context.of(&[Device::Sluiced, Device::Testpmd, Device::OpenVswitch], 3);
-    let rounds = context.size(1, 2, 5);
-    let points = peers::measure(&trial, devices, &macs, rounds, context.progress)?;
-    let figures: Vec<Figure> = points.iter().flat_map(figures).collect();
-    if figures.iter().any(|figure| figure.series == name(Device::Sluiced)) {
-        return Ok(figures);
+    compare(context, &Case::all(&[Work::Access, Work::Trunks], &macs))
+}
+
+/// P3: beside peers if that can be done here, and in process.
+pub(super) fn tunnels(context: &Context<'_>) -> Figures {
+    let mut figures = match compare(context, &Case::all(&[Work::Encap, Work::Decap], &[1000])) {
+        Err(Stop::NotHere(why)) => {
+            (context.progress)(&format!("  in process only: {why}"));
+            Vec::new()
+        }
+        figures => figures?,
+    };
+    figures.extend(inside::tunnels(context)?);
+    Ok(figures)
+}
+
+fn compare(context: &Context<'_>, cases: &[Case]) -> Figures {
+    let trial = trial(context, PASSES, as_float(context.size(2, 5, 15) as u64) / 10.0)?;
+    let devices = Device::all(&context.plan.peers)?;
+    let points = peers::measure(&trial, &devices, cases, context.size(1, 2, 5), context.progress)?;
+    let mut ours = points.iter().filter(|point| point.part == Part::Gateway);
+    match ours.find(|point| point.verified == 0 || point.wrong > 0) {
+        Some(PeerPoint { device, case, verified, wrong, .. }) => Err(Stop::Program(format!(
+            "{device}, {case}: {verified} frames came back as they should, {wrong} otherwise"
+        ))),
+        None => Ok(points.iter().flat_map(figures).collect()),
     }
-    Err(Stop::Program("no frame came back from sluiced; see above".to_owned()))
 }
 
 fn figures(point: &PeerPoint) -> Vec<Figure> {
-    let at = match point.macs {
-        1 => "1 station".to_owned(),
-        macs => format!("{} stations", grouped(macs as usize)),
+    let PeerPoint { device, case, .. } = point;
+    let figure = |series: String, unit, summary: &Summary| Figure {
+        is_foreign: point.part != Part::Gateway,
+        note: (point.generator_limited > 0).then(|| "generator-limited".to_owned()),
+        ..Figure::new(series, case.to_string(), unit, summary.clone())
     };
-    if point.rates.is_empty() {
-        return Vec::new();
-    }
-    // Each frame was forwarded so many times.
-    let rates = scaled(&Summary::of(point.rates.clone()), f64::from(point.passes) / 1e6);
-    let rate = Figure::new(name(point.device), &at, Unit::MillionFramesPerSecond, rates);
-    let limited = point.generator_limited > 0;
-    let mut figures = vec![if limited { rate.note("generator-limited") } else { rate }];
+    let rates = scaled(&Summary::of(point.rates.clone()), 1e-6);
+    let mut figures = vec![figure(device.clone(), Unit::MillionFramesPerSecond, &rates)];
     if point.wrong > 0 {
         let wrong = Summary::of(vec![as_float(point.wrong)]);
-        let series = format!("{}: changed, doubled or misled", name(point.device));
-        figures.push(Figure::new(series, &at, Unit::BadFrames, wrong));
+        figures.push(figure(
+            format!("{device}: changed, doubled or misled"),
+            Unit::BadFrames,
+            &wrong,
+        ));
     }
-    if point.device != Device::Sluiced {
-        return figures;
-    }
-    let targets = targets(point.macs);
-    let ratios = [
-        ("Sluice to testpmd io", &point.to_testpmd, targets.map(|targets| targets.0)),
-        ("Sluice to Open vSwitch", &point.to_open_vswitch, targets.map(|targets| targets.1)),
-    ];
-    for (series, ratio, target) in ratios {
-        if !ratio.samples.is_empty() {
-            let figure = Figure::new(series, &at, Unit::Times, ratio.clone());
-            figures.push(target.map_or(figure.clone(), |target| figure.aim(target)));
+    if point.part == Part::Gateway {
+        let ratios = [("testpmd io", &point.to_drivers), ("the best peer", &point.to_best_peer)];
+        for ((other, ratio), target) in ratios.into_iter().zip(targets(*case)) {
+            figures.push(figure(format!("{device} to {other}"), Unit::Times, ratio).aim(target));
         }
     }
+    figures.retain(|figure| !figure.summary.samples.is_empty());
     figures
 }
 
 /// P7.
 pub(super) fn latency(context: &Context<'_>) -> Figures {
-    let seconds = as_float(context.size(5, 20, 100) as u64) / 10.0;
-    let found = trial(context, 1, seconds)?.search(Device::Sluiced, 1000)?;
+    let seconds = as_float(context.size(2, 20, 50) as u64) / 10.0;
+    let found = trial(context, 1, seconds)?
+        .search(&Device::gateway()?, Case { work: Work::Access, macs: 1000 })?;
     let rate = |rate: f64| Summary::of(vec![rate / 1e6]);
     let unit = Unit::MillionFramesPerSecond;
     let mut figures = vec![
         Figure::new("without loss", "1 000 stations", unit, rate(found.zero_loss)),
         Figure::new("with at most 0.5 % loss", "1 000 stations", unit, rate(found.partial_loss)),
     ];
+    figures.extend(found.poll_gap.map(|gap| {
+        let gap = Summary::of(vec![gap.as_secs_f64() * 1e6]);
+        Figure::new("longest time without a poll", "the whole search", Unit::Microseconds, gap)
+    }));
     for load in found.loads {
         let Some(curve) = load.latency_us else { continue };
         let series = format!("{:.0} % load", load.of_zero_loss * 100.0);

@@ -1,4 +1,4 @@
-//! All rows P1 to P12, one after another, into one folder: `result.json`, `figures.csv`, `report.html` and
+//! All rows, one after another, into one folder: `result.json`, `figures.csv`, `figures.md`, `report.html` and
 //! `summary.svg`.
 //!
 //! A row that cannot run here says why and the others go on. The files are written after each row, so that what was
@@ -23,7 +23,7 @@ use crate::clock::{self, Clock};
 use crate::fwd::{Effort, SceneError};
 use crate::manifest::Manifest;
 use crate::page;
-use crate::peers::PeersError;
+use crate::peers::{self, PeersError};
 
 /// What to measure with.
 #[derive(Clone, Debug)]
@@ -32,8 +32,8 @@ pub struct Plan {
     pub size: Size,
     /// Only these rows; all if there are none.
     pub rows: Vec<String>,
-    /// `sluice-perf` itself, to count its instructions.
-    pub program: Option<PathBuf>,
+    /// Programs that run more devices to compare with.
+    pub peers: Vec<PathBuf>,
     /// `sluiced`, for what needs the whole daemon.
     pub sluiced: Option<PathBuf>,
     /// `sluice-loadgen`.
@@ -42,6 +42,13 @@ pub struct Plan {
     pub bench: Option<PathBuf>,
     /// The CPU that the generator polls on, and that of the device under test.
     pub cpus: [u32; 2],
+}
+
+impl Plan {
+    /// Whether the row with this name is to be run.
+    pub fn asks_for(&self, id: &str) -> bool {
+        self.rows.is_empty() || self.rows.iter().any(|row| row == id)
+    }
 }
 
 /// Why a row has no figures.
@@ -53,19 +60,10 @@ enum Stop {
     #[error(transparent)]
     Scene(#[from] SceneError),
     #[error(transparent)]
-    Peers(PeersError),
+    Peers(#[from] PeersError),
     /// A program that measures did not end well.
     #[error("{0}")]
     Program(String),
-}
-
-impl From<PeersError> for Stop {
-    fn from(error: PeersError) -> Self {
-        match error {
-            PeersError::Hugepages { .. } => Self::NotHere(error.to_string()),
-            error => Self::Peers(error),
-        }
-    }
 }
 
 type Figures = Result<Vec<Figure>, Stop>;
@@ -107,15 +105,11 @@ impl Context<'_> {
     }
 }
 
-const SPECS: [Spec; 12] = [
+const SPECS: [Spec; 14] = [
     Spec {
         id: "P1",
-        question: "How fast does one core bridge between a VLAN and an access port, beside its peers?",
-        method: "Two processes joined by two memif links, no network card: the generator polls on one core, the \
-                 device on the other, and the devices take turns. Frames of 64 octets go both ways at once, each four \
-                 times through the device, stations in random order; every frame that comes back is verified. \
-                 testpmd in io mode looks at no frame: it is what the drivers cost. Ratios are between measurements \
-                 of one round.",
+        question: "How fast does one core bridge VLANs, beside its peers?",
+        method: peers::METHOD,
         run: memif::beside_peers,
     },
     Spec {
@@ -129,8 +123,9 @@ const SPECS: [Spec; 12] = [
     Spec {
         id: "P3",
         question: "What do VLANs cost that lead into VXLAN tunnels, and back?",
-        method: "In process as P2, with a bridge and a VNI for each VLAN, UDP in the frames and next hops resolved.",
-        run: inside::tunnels,
+        method: "A bridge and a VNI for each VLAN. Rates and ratios over memif as P1, one way and one pass. Cycles in process \
+                 as P2, with UDP in the frames and next hops resolved.",
+        run: memif::tunnels,
     },
     Spec {
         id: "P4",
@@ -197,6 +192,21 @@ const SPECS: [Spec; 12] = [
                  of all three run the last revision.",
         run: outside::links,
     },
+    Spec {
+        id: "stages",
+        question: "Where do the cycles of a frame go?",
+        method: "In process as P2 and P3 (VXLAN over IPv4, 100 VLANs), with the clock read after each stage of each burst. \
+                 That costs a cycle or two a frame and stage, and keeps stages from overlapping: their sum is more than \
+                 the whole.",
+        run: inside::stages,
+    },
+    Spec {
+        id: "ablation",
+        question: "What is each choice of the design worth?",
+        method: "In process as P2, from the trunk to the access port. One thing is changed at a time, and all variants take \
+                 turns.",
+        run: inside::variants,
+    },
 ];
 
 /// The names of all rows.
@@ -210,9 +220,8 @@ pub fn rows() -> impl Iterator<Item = &'static str> {
 /// The folder cannot be written to.
 pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<RunResult> {
     fs::create_dir_all(folder)?;
-    let is_asked = |id: &str| plan.rows.is_empty() || plan.rows.iter().any(|row| row == id);
     let row = |spec: &Spec| {
-        let why = if is_asked(spec.id) { "its turn has not come" } else { "not asked for" };
+        let why = if plan.asks_for(spec.id) { "its turn has not come" } else { "not asked for" };
         Row {
             id: spec.id.to_owned(),
             question: spec.question.to_owned(),
@@ -233,7 +242,7 @@ pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<Ru
     };
     write(&result, folder)?;
     let context = Context { plan, isa: Isa::detect(), progress };
-    for (index, spec) in SPECS.iter().enumerate().filter(|(_, spec)| is_asked(spec.id)) {
+    for (index, spec) in SPECS.iter().enumerate().filter(|(_, spec)| plan.asks_for(spec.id)) {
         progress(&format!("{}: {}", spec.id, spec.question));
         let clock = Clock::new();
         let (status, figures) = match (spec.run)(&context) {
@@ -260,6 +269,7 @@ pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<Ru
 pub fn write(result: &RunResult, folder: &Path) -> io::Result<()> {
     result.write(&folder.join("result.json"))?;
     figure::replace(&folder.join("figures.csv"), &csv::table(result))?;
+    figure::replace(&folder.join("figures.md"), &page::tables(result))?;
     figure::replace(&folder.join("report.html"), &page::report(result))?;
     figure::replace(&folder.join("summary.svg"), &page::summary(result))
 }

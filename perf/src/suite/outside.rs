@@ -48,7 +48,11 @@ fn run(context: &Context<'_>, row: &str, arguments: &[&str]) -> Figures {
     let output = fs::File::create(&log)
         .and_then(|log| Ok((log.try_clone()?, log)))
         .map_err(|error| Stop::Program(error.to_string()))?;
-    let size = if context.plan.size == Size::Full { "full" } else { "quick" };
+    let size = match context.plan.size {
+        Size::Smoke => "smoke",
+        Size::Quick => "quick",
+        Size::Full => "full",
+    };
     let status = Command::new(bench)
         .args(arguments)
         .env("SLUICE_FIGURES", &file)

@@ -6,7 +6,7 @@ fn plan(rows: &[&str]) -> Plan {
     Plan {
         size: Size::Smoke,
         rows,
-        program: None,
+        peers: Vec::new(),
         sluiced: None,
         generator: None,
         bench: None,
@@ -42,7 +42,7 @@ fn every_row_in_process_has_figures_and_the_others_say_what_they_lack() {
     for (row, figure) in lost {
         assert!(figure.summary.max < 1.0, "{}: {figure:?}", row.id);
     }
-    for file in ["figures.csv", "report.html", "summary.svg"] {
+    for file in ["figures.csv", "figures.md", "report.html", "summary.svg"] {
         assert!(folder.path().join(file).metadata().unwrap().len() > 500, "{file}");
     }
 }

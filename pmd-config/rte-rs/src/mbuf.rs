@@ -2,7 +2,7 @@
 
 use arrayvec::ArrayVec;
 use dpdk_sys::rte_mbuf;
-use std::mem::ManuallyDrop;
+use std::mem::{ManuallyDrop, MaybeUninit};
 use std::ptr::NonNull;
 
 /// Octets before the frame in a fresh buffer: room for tags and tunnel headers.
@@ -189,16 +189,6 @@ impl Mbuf {
             next = part.head().next;
         }
     }
-
-    /// Asks the processor for the first octets of the frame. Reads the buffer's header.
-    #[inline]
-    pub fn prefetch(&self) {
-        use core::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
-        let head = self.head();
-        let data = head.buf_addr.cast::<i8>().wrapping_add(usize::from(head.data_off));
-        // SAFETY: a prefetch never faults, whatever the address.
-        unsafe { _mm_prefetch::<_MM_HINT_T0>(data) };
-    }
 }
 
 impl Drop for Mbuf {
@@ -218,10 +208,49 @@ pub fn free_bulk<F: Into<Mbuf>, const N: usize>(burst: &mut ArrayVec<F, N>) {
     if burst.is_empty() {
         return;
     }
-    let mut raw: ArrayVec<*mut rte_mbuf, N> =
-        burst.drain(..).map(|frame| frame.into().into_raw()).collect();
+    let mut places = [MaybeUninit::uninit(); N];
+    let raw = give_up(burst, &mut places);
     #[expect(clippy::cast_possible_truncation, reason = "N is a burst, far below 2^32")]
     let count = raw.len() as u32;
-    // SAFETY: `raw` holds `count` buffers, each ours alone until `into_raw` gave it up.
+    // SAFETY: `raw` holds `count` buffers, each ours alone until it was given up.
     unsafe { dpdk_sys::rte_pktmbuf_free_bulk(raw.as_mut_ptr(), count) };
+}
+
+/// Appends buffers to a burst, as far as it has room. Without a test for each, so that it is one copy of pointers.
+///
+/// # Safety
+/// None of `raw` is null, and each is as [`Mbuf::from_raw`] wants it.
+#[inline]
+pub(crate) unsafe fn adopt<F: From<Mbuf>, const N: usize>(
+    burst: &mut ArrayVec<F, N>,
+    raw: &[*mut rte_mbuf],
+) {
+    let (old, count) = (burst.len(), raw.len().min(burst.remaining_capacity()));
+    let free = burst.as_mut_ptr().wrapping_add(old);
+    for (index, raw) in raw[..count].iter().enumerate() {
+        // SAFETY: not null, as the caller says.
+        let mbuf = Mbuf(unsafe { NonNull::new_unchecked(*raw) });
+        // SAFETY: `count` places are free from there on.
+        unsafe { free.wrapping_add(index).write(F::from(mbuf)) };
+    }
+    // SAFETY: they were just written.
+    unsafe { burst.set_len(old + count) };
+}
+
+/// Empties a burst into `places`, likewise. Whoever gets the pointers has to free them.
+#[inline]
+pub(crate) fn give_up<'p, F: Into<Mbuf>, const N: usize>(
+    burst: &mut ArrayVec<F, N>,
+    places: &'p mut [MaybeUninit<*mut rte_mbuf>; N],
+) -> &'p mut [*mut rte_mbuf] {
+    let count = burst.len().min(N);
+    // SAFETY: an empty burst is valid; its elements are moved out below.
+    unsafe { burst.set_len(0) };
+    for (index, place) in places[..count].iter_mut().enumerate() {
+        // SAFETY: the burst had `count` elements, owns none of them any more, and each is read once.
+        let frame = unsafe { burst.as_ptr().wrapping_add(index).read() };
+        place.write(frame.into().into_raw());
+    }
+    // SAFETY: so many places were just written.
+    unsafe { std::slice::from_raw_parts_mut(places.as_mut_ptr().cast(), count) }
 }

@@ -3,7 +3,7 @@
 use crate::eal::Eal;
 use crate::errno::Errno;
 use crate::log;
-use crate::mbuf::{HEADROOM, Mbuf};
+use crate::mbuf::{HEADROOM, Mbuf, adopt};
 use crate::remedy::Diagnosis;
 use arrayvec::ArrayVec;
 use dpdk_sys::{rte_mbuf, rte_mempool};
@@ -169,10 +169,8 @@ impl Mempool {
         if code != 0 {
             return false;
         }
-        for raw in raw.into_iter().take(count).filter_map(NonNull::new) {
-            // SAFETY: fresh from the pool, with a reference count of one.
-            burst.push(F::from(unsafe { Mbuf::from_raw(raw) }));
-        }
+        // SAFETY: fresh from the pool, each with a reference count of one.
+        unsafe { adopt(burst, &raw[..count]) };
         true
     }
 

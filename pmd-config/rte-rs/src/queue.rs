@@ -2,11 +2,11 @@
 
 use crate::device::Lease;
 use crate::gate::Turnstile;
-use crate::mbuf::Mbuf;
+use crate::mbuf::{Mbuf, adopt, give_up};
 use arrayvec::ArrayVec;
 use dpdk_sys::{rte_eth_fp_ops as FastPath, rte_mbuf};
 use std::ffi::c_void;
-use std::ptr::NonNull;
+use std::mem::MaybeUninit;
 use std::sync::Arc;
 
 /// Frames per burst. Drivers with vector receive work in multiples of 8, most efficiently by 32.
@@ -75,7 +75,7 @@ impl RxQueue {
     /// Does not wait.
     #[inline]
     pub fn receive<F: From<Mbuf>, const N: usize>(&mut self, burst: &mut ArrayVec<F, N>) -> usize {
-        let mut raw = [std::ptr::null_mut::<rte_mbuf>(); BURST];
+        let mut raw = [MaybeUninit::<*mut rte_mbuf>::uninit(); BURST];
         let room = burst.remaining_capacity().min(BURST);
         let fast_path = self.queue.fast_path;
         // SAFETY: the entry is part of a static table. DPDK rewrites it when the device stops, which
@@ -89,17 +89,15 @@ impl RxQueue {
         let queue: *mut c_void = unsafe { *queue };
         #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
         let room = room as u16;
-        let places = raw.as_mut_ptr();
+        let places = raw.as_mut_ptr().cast();
         // SAFETY: the queue is set up and started, no other thread polls it (`&mut self`), and `raw`
         // has `room` places. Receive callbacks are skipped: nothing here installs any.
         let count = self.queue.run(|| unsafe { function(queue, places, room) });
-        for &raw in &raw[..usize::from(count.min(room))] {
-            if let Some(raw) = NonNull::new(raw) {
-                // SAFETY: the driver gives the buffer away, with a reference count of one.
-                burst.push(F::from(unsafe { Mbuf::from_raw(raw) }));
-            }
-        }
-        usize::from(count)
+        // SAFETY: the driver has filled so many places.
+        let raw = unsafe { std::slice::from_raw_parts(places, usize::from(count.min(room))) };
+        // SAFETY: the driver gives the buffers away, each with a reference count of one.
+        unsafe { adopt(burst, raw) };
+        raw.len()
     }
 }
 
@@ -146,22 +144,17 @@ impl TxQueue {
         let queue = queues.wrapping_add(usize::from(self.queue.index));
         // SAFETY: the device is started (`lease`), so its table of queues has this index.
         let queue: *mut c_void = unsafe { *queue };
-        let mut raw: ArrayVec<*mut rte_mbuf, N> =
-            burst.drain(..).map(|frame| frame.into().into_raw()).collect();
+        let mut places = [MaybeUninit::uninit(); N];
+        let raw = give_up(burst, &mut places);
         #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
         let count = raw.len().min(BURST) as u16;
         let frames = raw.as_mut_ptr();
         // SAFETY: the queue is set up and started, no other thread uses it (`&mut self`), and `raw`
-        // has `count` buffers that were ours alone until `into_raw` gave them up.
+        // has `count` buffers that were ours alone until they were given up.
         let sent = self.queue.run(|| unsafe { function(queue, frames, count) }).min(count);
         let sent = usize::from(sent);
-        // The driver owns the first `sent` now and frees them; the others are ours again.
-        for &raw in raw.get(sent..).unwrap_or_default() {
-            if let Some(raw) = NonNull::new(raw) {
-                // SAFETY: from `into_raw` above, and the driver did not take it.
-                burst.push(F::from(unsafe { Mbuf::from_raw(raw) }));
-            }
-        }
+        // SAFETY: the driver owns the first `sent` now and frees them; it did not take the others.
+        unsafe { adopt(burst, raw.get(sent..).unwrap_or_default()) };
         sent
     }
 }

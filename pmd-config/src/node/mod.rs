@@ -38,6 +38,8 @@ pub struct NodeFile {
     pub cores: Cores,
     /// Memory for packets and queues.
     pub memory: Memory,
+    /// The MAC table grows until it has room for at least so many stations.
+    pub stations: u32,
     /// The site file.
     pub site: PathBuf,
     /// The folder for what must survive a restart.
@@ -132,6 +134,8 @@ const NAME_HELP: &str =
     "write 1 to 63 letters, digits, '-', '_' or '.', starting with a letter or digit";
 
 impl NodeFile {
+    /// Stations that have room unless the node file says otherwise: 256 MiB.
+    pub const DEFAULT_STATIONS: u32 = 25_000_000;
     /// Where the site file is unless the node file says otherwise.
     pub const DEFAULT_SITE: &str = "/etc/sluice/site.yaml";
     /// Where state is kept unless the node file says otherwise.
@@ -173,6 +177,7 @@ fn read(top: &Fields<'_, '_>) -> NodeFile {
     let name = top.parsed("name", NAME_HELP, str::parse).map(|at| at.value);
     let cores = read_cores(top);
     let memory = read_memory(top);
+    let stations = top.number("stations", 1..=1_000_000_000);
     let path = |key, default: &str| {
         top.absolute_path(key, default).map_or_else(|| PathBuf::from(default), |at| at.value)
     };
@@ -192,6 +197,7 @@ fn read(top: &Fields<'_, '_>) -> NodeFile {
         name,
         cores,
         memory,
+        stations: stations.map_or(NodeFile::DEFAULT_STATIONS, |at| at.value),
         site,
         state,
         control_socket,

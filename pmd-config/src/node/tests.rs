@@ -40,6 +40,7 @@ fn an_empty_file_means_the_defaults() {
         name: None,
         cores: Cores::Auto,
         memory: Memory::Auto,
+        stations: 25_000_000,
         site: "/etc/sluice/site.yaml".into(),
         state: "/var/lib/sluice".into(),
         control_socket: "/run/sluice/sluiced.sock".into(),
@@ -191,6 +192,15 @@ fn bad_cores_are_refused() {
 }
 
 #[test]
+fn room_for_stations_is_a_number_within_what_a_table_can_hold() {
+    assert_eq!(good("stations = 100_000_000").stations, 100_000_000);
+    refused(
+        "stations = 0",
+        &["1:12 stations: 0 is out of range; write a whole number from 1 to 1000000000"],
+    );
+}
+
+#[test]
 fn bad_memory_is_refused() {
     const HELP: &str = "write \"auto\", or an amount such as \"512MiB\"";
     for (value, message) in [
@@ -252,7 +262,7 @@ fn an_unknown_key_is_refused_with_the_nearest_known_one() {
     refused(
         "eal_flags = \"-l 1\"",
         &[
-            "1:1 unknown key \"eal_flags\"; known here: api, cluster, control, cores, interfaces, memory, name, site, state",
+            "1:1 unknown key \"eal_flags\"; known here: api, cluster, control, cores, interfaces, memory, name, site, state, stations",
         ],
     );
     refused(

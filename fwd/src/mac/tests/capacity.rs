@@ -3,7 +3,7 @@
 use bridge_model::types::{Fid, MemberId, PortId};
 
 use super::crafted::{bench, event};
-use crate::mac::{Learned, MacTable, Refusal, Scalar, Seed, TableError};
+use crate::mac::{Learned, MacTable, MacWriter, Refusal, Scalar, Seed, TableError};
 
 /// A name, and the domain and address of the n-th station.
 type Set = (&'static str, fn(u64) -> (u16, u64));
@@ -87,4 +87,14 @@ fn a_size_that_cannot_be_is_refused_with_the_limits() {
     assert!(MacTable::new(29, Seed::predictable(1)).is_err());
     let table = MacTable::new(17, Seed::predictable(1)).unwrap();
     assert_eq!((table.slots(), table.octets()), (917_504, 8 << 20));
+}
+
+#[test]
+fn the_size_for_so_many_stations_is_the_least_in_which_one_port_learns_them() {
+    let mut bench = bench(17);
+    let is_new =
+        |n: &u64| bench.writer.learn(&event(Fid(1), 0x5254_0000_0000 | n, 1)) == Learned::New;
+    let held = (0..1 << 20).take_while(is_new).count() as u64;
+    assert_eq!([1, held - 2, held + 1].map(MacWriter::log2_for), [17, 17, 18]);
+    assert_eq!([25_000_000, 100_000_000].map(MacWriter::log2_for), [22, 24]);
 }

@@ -38,7 +38,10 @@ impl Burst for FindAll<'_> {
 fn at_least_the_scalar_kernel_is_there_and_the_best_is_chosen() {
     let names: Vec<_> = Isa::available().map(Isa::name).collect();
     assert_eq!(names[0], "scalar");
-    assert_eq!(Isa::detect().name(), names[names.len() - 1]);
+    let flags = std::fs::read_to_string("/proc/cpuinfo").unwrap();
+    let widest = names[names.len() - 1];
+    let slows_the_core = widest == "avx512" && !flags.contains("avx512_vbmi2");
+    assert_eq!(Isa::detect().name(), if slows_the_core { "avx2" } else { widest });
 }
 
 /// Words that are equal to the wanted identity, nearly so, or empty.

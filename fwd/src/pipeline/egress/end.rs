@@ -157,30 +157,22 @@ fn transmit<I: Io>(io: &mut I, interface: InterfaceId, frames: &mut FrameBurst<I
 fn count_sent(counters: &mut CounterWriter, notes: &[Note]) {
     let Some(first) = notes.first() else { return };
     // Mostly it is one port, and often one VID, which vector code sees sooner.
-    let differ = notes.iter().fold(0, |differ, note| differ | (note.counters() ^ first.counters()));
+    let (differ, octets) = notes.iter().fold((0, 0), |(differ, octets), note| {
+        (differ | (note.counters() ^ first.counters()), octets + note.octets())
+    });
+    let frames = notes.len() as u64;
     if differ == 0 {
-        count_run(counters, notes);
+        counters.sent(first.port(), frames, octets);
+        counters.sent_vid(first.vid_counter(), frames, octets);
     } else if differ >> 32 == 0 {
-        counters.sent(first.port(), notes.len() as u64, total(notes));
+        counters.sent(first.port(), frames, octets);
         for note in notes {
             counters.sent_vid(note.vid_counter(), 1, note.octets());
         }
     } else {
-        for run in notes.chunk_by(|one, next| one.counters() == next.counters()) {
-            count_run(counters, run);
+        for note in notes {
+            counters.sent(note.port(), 1, note.octets());
+            counters.sent_vid(note.vid_counter(), 1, note.octets());
         }
     }
-}
-
-#[inline]
-fn count_run(counters: &mut CounterWriter, run: &[Note]) {
-    let Some(first) = run.first() else { return };
-    let (frames, octets) = (run.len() as u64, total(run));
-    counters.sent(first.port(), frames, octets);
-    counters.sent_vid(first.vid_counter(), frames, octets);
-}
-
-#[inline]
-fn total(notes: &[Note]) -> u64 {
-    notes.iter().map(|note| note.octets()).sum()
 }

@@ -8,8 +8,8 @@ use crate::counters::Note;
 use crate::frame::{BURST, Frame, FrameBurst, Io};
 use crate::image::MemberImage;
 use crate::pipeline::admit::Shape;
-use crate::pipeline::rewrite::rewrite;
-use crate::pipeline::scratch::Scratch;
+use crate::pipeline::rewrite::retag;
+use crate::pipeline::scratch::{Scratch, are_alike};
 
 impl<F: Frame> Egress<F> {
     /// Sends a whole burst, of which all frames have as many tags to take off, to one member that
@@ -32,22 +32,12 @@ impl<F: Frame> Egress<F> {
         };
         let queue = &mut bin.data;
         let notes = &mut queue.notes[queue.frames.len()..];
-        let pop = shapes[0].pop();
-        let mut refused = 0_u32;
-        for (index, ((frame, shape), note)) in
-            frames.iter_mut().zip(shapes).zip(&mut *notes).enumerate()
-        {
-            if !rewrite(frame, pop, shape.tci(), &to) {
-                refused |= 1 << index;
-            }
-            *note = Note::new(to.counters(), octets(frame));
+        let refused = retag_all(frames, shapes, to, notes);
+        if refused == 0 {
+            return append(&mut queue.frames, frames);
         }
-        let refused = if refused == 0 { ArrayVec::new() } else { withdraw(frames, notes, refused) };
-        if queue.frames.is_empty() {
-            std::mem::swap(&mut queue.frames, frames);
-        } else {
-            queue.frames.extend(frames.drain(..));
-        }
+        let refused = withdraw(frames, notes, refused);
+        append(&mut queue.frames, frames);
         for (index, frame) in refused {
             self.drop(io, frame, DropReason::NoBuffer, ingress.origin(shapes[index]));
         }
@@ -63,10 +53,8 @@ impl<F: Frame> Egress<F> {
         scratch: &Scratch,
         now: u64,
     ) -> bool {
-        let exits = scratch.exits.get(..frames.len()).unwrap_or_default();
-        let Some(first) = exits.first().copied() else { return true };
-        let differ = exits.iter().fold(0, |differ, exit| differ | (exit.0 ^ first.0));
-        if differ != 0 {
+        let first = scratch.exits[0];
+        if !are_alike(&scratch.exits, frames.len(), |exit| exit.0) {
             return false;
         }
         // There is no bin for frames that are not ready.
@@ -74,14 +62,61 @@ impl<F: Frame> Egress<F> {
         let queue = &mut bin.data;
         if queue.frames.is_empty() {
             queue.notes = scratch.notes;
-            std::mem::swap(&mut queue.frames, frames);
         } else {
             let notes = queue.notes.iter_mut().skip(queue.frames.len()).zip(&scratch.notes);
             notes.for_each(|(place, note)| *place = *note);
-            queue.frames.extend(frames.drain(..));
         }
+        append(&mut queue.frames, frames);
         true
     }
+}
+
+/// Moves `frames` behind those that wait; there is room.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
+fn append<F>(waiting: &mut FrameBurst<F>, frames: &mut FrameBurst<F>) {
+    if waiting.is_empty() {
+        *waiting = frames.take();
+    } else {
+        waiting.extend(frames.drain(..));
+    }
+}
+
+/// Gives all frames the tags of `to`, and notes them. Those without headroom have their bits in the result.
+#[inline(never)]
+fn retag_all<F: Frame>(
+    frames: &mut [F],
+    shapes: &[Shape; BURST],
+    to: MemberImage,
+    notes: &mut [Note],
+) -> u32 {
+    // A loop for each common change, in which offsets are constants.
+    match (shapes[0].pop(), to.push.count()) {
+        (0, 0) => retag_each(frames, (0, 0), shapes, to, notes),
+        (0, 1) => retag_each(frames, (0, 1), shapes, to, notes),
+        (4, 0) => retag_each(frames, (4, 0), shapes, to, notes),
+        change => retag_each(frames, change, shapes, to, notes),
+    }
+}
+
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "compiled for each change")]
+fn retag_each<F: Frame>(
+    frames: &mut [F],
+    change: (usize, usize),
+    shapes: &[Shape; BURST],
+    to: MemberImage,
+    notes: &mut [Note],
+) -> u32 {
+    let mut refused = 0;
+    for (index, ((frame, shape), note)) in frames.iter_mut().zip(shapes).zip(notes).enumerate() {
+        if !retag(frame, change, shape.tci(), to.push) {
+            std::hint::cold_path();
+            refused |= 1 << index;
+        }
+        *note = Note::new(to.counters(), octets(frame));
+    }
+    refused
 }
 
 /// Takes the frames out that have their bit in `refused`, each with its index, and their notes with them.

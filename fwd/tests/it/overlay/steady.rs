@@ -1,0 +1,174 @@
+//! Bursts between known stations, which are checked and decided as a whole where their frames are alike: one frame
+//! that differs by one bit, wherever it is, fares as the oracle says, and so do those around it.
+
+use bridge_model::compile::{HostView, InterfaceView, Link};
+use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanTag, Vni};
+use bridge_model::wire::ip::{Datagram, HOP_LIMIT, Header, PROTOCOL_UDP};
+use bridge_model::wire::tunnel::{Mark, vxlan_header};
+use bridge_model::wire::{checksum, ethernet};
+use fwd::BURST;
+use fwd::mac::Isa;
+
+use super::Pair;
+use crate::differential::check_burst;
+use crate::generate::name;
+use crate::random::Random;
+
+const OURS: MacAddr = MacAddr::from_u64(0x0200_0000_ff00);
+const ROUTER: MacAddr = MacAddr::from_u64(0x0800_0000_0001);
+const PEERS: [&str; 2] = ["192.0.2.2", "192.0.2.3"];
+const INTERFACES: [&str; 4] = ["trunk", "up", "vm10", "vm11"];
+
+/// Where stations are.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Place {
+    Trunk,
+    Access,
+    Host,
+    Foreign,
+}
+
+const PLACES: [Place; 4] = [Place::Trunk, Place::Access, Place::Host, Place::Foreign];
+/// They differ in one bit, as do the peers, and are the VNIs too.
+const VIDS: [u16; 2] = [10, 11];
+
+struct World {
+    pair: Pair,
+    underlay_vid: Option<u16>,
+}
+
+impl World {
+    fn new(underlay_vid: Option<u16>, isa: Isa) -> Self {
+        let vlan = underlay_vid.map(|vid| format!("vlan: {vid}")).unwrap_or_default();
+        let site = format!(
+            "
+hosts:
+- {{name: gw, vtep: 192.0.2.1, underlay: [{{interface: up, addresses: [192.0.2.1/24], {vlan}}}]}}
+- {{name: other, vtep: 192.0.2.2, underlay: [{{interface: up, addresses: [192.0.2.2/24]}}]}}
+bridges: [{{name: b10, vni: 10}}, {{name: b11, vni: 11}}]
+gatewayBridges: [{{name: g}}]
+trunks: [{{name: t, gatewayBridge: g, host: gw, interface: trunk}}]
+vlanLinks: [{{gatewayBridge: g, vid: 10, bridge: b10}}, {{gatewayBridge: g, vid: 11, bridge: b11}}]
+accessPorts:
+- {{name: p10, bridge: b10, host: gw, interface: vm10}}
+- {{name: p11, bridge: b11, host: gw, interface: vm11}}
+- {{name: q10, bridge: b10, host: other, interface: vm10}}
+- {{name: q11, bridge: b11, host: other, interface: vm11}}
+tunnelZones: [{{name: z, kind: vxlan, hosts: [gw, other], bfd: off}}]
+tunnels: [{{name: far, zone: z, remote: 192.0.2.3, bridges: [b10, b11]}}]
+"
+        );
+        let topology = bridge_model::site::parse("site.yaml", &site).unwrap();
+        let view = |text| InterfaceView { name: name(text), mtu: 1500, mac: OURS, link: Link::Up };
+        let mut pair =
+            Pair::of(topology, HostView::new(name("gw"), INTERFACES.map(view).into()), isa);
+        for peer in PEERS {
+            pair.resolve(peer, Some(ROUTER));
+        }
+        Self { pair, underlay_vid }
+    }
+
+    /// A frame between the stations of two places that have this number.
+    fn frame(&self, (from, to): (Place, Place), vid: u16, number: usize) -> Vec<u8> {
+        // No two are one bit apart.
+        let station = |place| {
+            MacAddr::from_u64(
+                0x0600_0000_0000 | (place as u64 * 0x0101_0000) | (number as u64 * 0x0101),
+            )
+        };
+        let tag = |tci| VlanTag { tpid: Tpid::CTag, tci };
+        let udp = |ends: [&str; 2], port, payload: &[u8]| {
+            let ends = (ends[0].parse().unwrap(), ends[1].parse().unwrap());
+            let datagram = Datagram::build(ends, (50_000, port), payload, false).unwrap();
+            Header::new(ends.0, ends.1, PROTOCOL_UDP, HOP_LIMIT).packet(&datagram).unwrap()
+        };
+        // The first is too short without its tag.
+        let packet = udp(["10.0.0.1", "10.0.0.2"], 7, &vec![0xa5; 14 + 9 * number]);
+        let tags = (from == Place::Trunk).then(|| tag(vid));
+        let frame = ethernet::build(station(to), station(from), tags.as_slice(), 0x0800, &packet);
+        let peer = match from {
+            Place::Trunk | Place::Access => return frame,
+            Place::Host => PEERS[0],
+            Place::Foreign => PEERS[1],
+        };
+        let header = vxlan_header(Vni::new(vid.into()).unwrap(), Mark::NONE);
+        let packet = udp([peer, "192.0.2.1"], 4789, &[&header, &frame[..]].concat());
+        ethernet::build(OURS, ROUTER, self.underlay_vid.map(tag).as_slice(), 0x0800, &packet)
+    }
+
+    /// Makes the checksum of the outer IP header right again, so that it is not what tells of a change.
+    fn mend(&self, frame: &mut [u8]) {
+        let header = &mut frame[if self.underlay_vid.is_some() { 18 } else { 14 }..][..20];
+        header[10..12].fill(0);
+        let sum = checksum::internet(header);
+        header[10..12].copy_from_slice(&sum.to_be_bytes());
+    }
+
+    /// Compares a burst; how many of its frames went to exactly one place.
+    fn check(&mut self, (from, vid): (Place, u16), frames: &[Vec<u8>], at: &str) -> usize {
+        let Pair { oracle, bench, now, .. } = &mut self.pair;
+        let interface = InterfaceId(match from {
+            Place::Trunk => 0,
+            Place::Host | Place::Foreign => 1,
+            Place::Access => 2 + vid - VIDS[0],
+        });
+        let outcomes: Vec<_> =
+            frames.iter().map(|frame| oracle.frame(*now, interface, frame)).collect();
+        let seen =
+            bench.burst(*now, interface, &frames.iter().map(Vec::as_slice).collect::<Vec<_>>());
+        while bench.protocols.pop().is_ok() {}
+        check_burst(&seen, frames, &outcomes, at);
+        outcomes.iter().filter(|outcome| outcome.copies().len() == 1).count()
+    }
+}
+
+fn walk(underlay_vid: Option<u16>, isa: Isa) {
+    const STATIONS: usize = 4;
+    let (mut world, mut random) = (World::new(underlay_vid, isa), Random::new(1));
+    for (place, vid) in PLACES.into_iter().flat_map(|place| VIDS.map(|vid| (place, vid))) {
+        let frames: Vec<_> =
+            (0..STATIONS).map(|number| world.frame((place, place), vid, number)).collect();
+        world.check((place, vid), &frames, "learning");
+    }
+    let (mut offered, mut direct) = (0, 0);
+    for (from, bits) in PLACES.into_iter().zip([20 * 8, 16 * 8, 70 * 8, 70 * 8]) {
+        let is_tunnel = matches!(from, Place::Host | Place::Foreign);
+        let reached = if is_tunnel { &PLACES[..2] } else { &PLACES };
+        let reached: Vec<_> = reached.iter().copied().filter(|to| *to != from).collect();
+        for bit in 0..bits {
+            // Each of these is the same for the whole burst, or not.
+            let vids = if from == Place::Access || random.one_in(2) { &VIDS[..1] } else { &VIDS };
+            let places =
+                if random.one_in(2) { vec![random.pick(&reached)] } else { reached.clone() };
+            let senders = if is_tunnel && random.one_in(4) { &PLACES[2..] } else { &[from] };
+            let stations = random.pick(&[1, STATIONS, STATIONS]);
+            let count = random.pick(&[2, 8, 9, BURST - 1, BURST, BURST]);
+            let frame = |_| {
+                let way = (random.pick(senders), random.pick(&places));
+                world.frame(way, random.pick(vids), random.below(stations))
+            };
+            let mut frames: Vec<_> = (0..count).map(frame).collect();
+            let odd = random.pick(&[0, count / 2, count - 1]);
+            frames[odd][bit / 8] ^= 1 << (bit % 8);
+            if is_tunnel && !random.one_in(4) {
+                world.mend(&mut frames[odd]);
+            }
+            let at = format!("{from:?}, bit {bit} of frame {odd}, {}", isa.name());
+            direct += world.check((from, VIDS[0]), &frames, &at);
+            offered += count;
+        }
+    }
+    assert!(direct * 10 > offered * 9, "only {direct} of {offered} went to known stations");
+}
+
+#[test]
+fn one_bit_of_one_frame_is_not_overlooked_among_frames_that_are_alike() {
+    for isa in Isa::available() {
+        walk(None, isa);
+    }
+}
+
+#[test]
+fn nor_is_it_where_the_underlay_has_a_tag() {
+    walk(Some(40), Isa::detect());
+}
