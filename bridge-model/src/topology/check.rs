@@ -257,7 +257,8 @@ impl Topology {
                 continue;
             }
             let (count, links) = (lag.members.len(), lag.lacp.min_links.get());
-            if usize::from(links) > count {
+            // One that has no member yet is no mistake, and `minLinks` cannot be 0.
+            if usize::from(links) > count.max(1) {
                 errors.push(TopologyError::LagTooNarrow { object, count, links });
             }
         }
