@@ -47,7 +47,7 @@ use retired::Retired;
 pub const LEARN_RING: usize = 1 << 16;
 /// Events whose buckets are asked for together, before the first is looked at.
 const EVENTS_AT_ONCE: usize = 16;
-/// Events taken from one worker's ring in one turn, at most.
+/// Events taken from one worker's ring in one turn, as a rule.
 const EVENTS_PER_TURN: usize = 8192;
 /// How often the age clocks are published.
 const CLOCK_INTERVAL: Duration = Duration::from_millis(50);
@@ -288,7 +288,7 @@ impl Learner {
     pub fn turn(&mut self, now: Duration) -> Turn {
         let mut turn = Turn::default();
         self.advance_clock(now);
-        self.drain(now, &mut turn);
+        self.drain(EVENTS_PER_TURN, now, &mut turn);
         self.sweep(now, &mut turn);
         self.grow(&mut turn);
         self.limits.resume(now, &self.live);
@@ -308,11 +308,12 @@ impl Learner {
         }
     }
 
-    fn drain(&mut self, now: Duration, turn: &mut Turn) {
+    /// Takes up to `most` events from each ring.
+    fn drain(&mut self, most: usize, now: Duration, turn: &mut Turn) {
         let Some(image) = self.image.clone() else { return };
         let mut rings = std::mem::take(&mut self.rings);
         for ring in &mut rings {
-            let Ok(events) = ring.read_chunk(ring.slots().min(EVENTS_PER_TURN)) else { continue };
+            let Ok(events) = ring.read_chunk(ring.slots().min(most)) else { continue };
             let (first, second) = events.as_slices();
             for batch in first.chunks(EVENTS_AT_ONCE).chain(second.chunks(EVENTS_AT_ONCE)) {
                 for event in batch {
@@ -323,8 +324,8 @@ impl Learner {
                 }
             }
             events.commit_all();
-            turn.waiting += ring.slots();
         }
+        turn.waiting = rings.iter().map(Consumer::slots).sum();
         self.rings = rings;
     }
 
@@ -408,6 +409,10 @@ impl Learner {
         turn.removed += progress.removed;
         if progress.completed {
             self.clock.sweep_completed();
+            if self.retired.is_waiting() {
+                // No report may outlive the numbers in it: it would be taken for one of their next owner.
+                self.drain(usize::MAX, now, turn);
+            }
             turn.released = self.retired.sweep_completed();
         }
     }

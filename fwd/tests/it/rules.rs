@@ -11,9 +11,9 @@ use bridge_model::site;
 use bridge_model::types::InterfaceId;
 use fwd::counters::{CounterLayout, Owner, PortSlot, Traffic};
 use fwd::heap::HeapFrame;
-use fwd::mac::Isa;
+use fwd::mac::{EntryView, Isa, LearnEvent};
 use fwd::trace::{Copy, Step, Trace, Verdict, what_if};
-use fwd::{Frame as _, MAX_MOVES};
+use fwd::{Frame as _, LEARN_RING, MAX_MOVES};
 
 use crate::bench::{Bench, Seen};
 use crate::generate::{self, name, vid};
@@ -346,6 +346,23 @@ fn a_move_that_is_reported_after_its_target_was_retired_leaves_no_count_behind()
     assert_eq!(bench.numbering.retired(), [], "released");
     bench.frame(NOW + Duration::from_secs(4), A3, &frame(BROADCAST, BOB, None));
     assert_eq!((counts(&bench), bench.learner.learned_in_fid(fid)), ([0, 1], 1));
+}
+
+#[test]
+fn a_number_is_not_handed_out_again_while_reports_wait_that_name_it() {
+    let mut bench = bench();
+    bench.frame(NOW, A2, &frame(BROADCAST, BOB, None));
+    let EntryView { fid, member, .. } = bench.learner.entries().next().unwrap();
+    let (mut reports, ring) = rtrb::RingBuffer::new(LEARN_RING);
+    bench.learner.add_ring(ring);
+    for mac in (BOB..).take(LEARN_RING) {
+        reports.push(LearnEvent { mac, fid, member, moved_from: None }).unwrap();
+    }
+    bench.flush(&Scope::Port(name("a2")), NOW);
+    // A learner that seldom gets its core sweeps the whole table in each turn.
+    let mut turns = (1..8).map(|turn| bench.learner.turn(NOW + Duration::from_secs(2 * turn)));
+    assert!(turns.any(|turn| turn.released.is_some()));
+    assert_eq!((reports.slots(), bench.learner.statistics().entries), (LEARN_RING, 0));
 }
 
 #[test]
