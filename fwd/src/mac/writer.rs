@@ -112,6 +112,8 @@ pub struct Statistics {
     pub refused_share: u64,
     /// Memory of the table, in octets.
     pub octets: u64,
+    /// How far a move into a larger table has come, if one is under way.
+    pub growth: Option<GrowthStage>,
 }
 
 impl Statistics {
@@ -400,6 +402,7 @@ impl MacWriter {
             refused_full: self.refused_full,
             refused_share: self.refused_share,
             octets: store.table.octets(),
+            growth: self.stage(),
         }
     }
 

@@ -141,23 +141,22 @@ fn make(
         })
     };
     turns(control, 100)?;
-    let begin = clock.elapsed();
-    match change {
-        Change::AddBridges(count) => control.apply(&with_bridges(count), begin)?,
-        Change::FlushPort(_) => control.flush(&Scope::Port("access".parse()?), begin)?,
-        Change::GrowTable => return grow(control, clock),
-    }
+    let now = clock.elapsed();
+    let begin = match change {
+        Change::AddBridges(count) => control.apply(&with_bridges(count), now).map(|()| now),
+        Change::FlushPort(_) => control.flush(&Scope::Port("access".parse()?), now).map(|()| now),
+        Change::GrowTable => grow(control, clock),
+    }?;
     until("the worker ran the change", clock, || Ok(control.is_programmed()))?;
     let effect = clock.elapsed().saturating_sub(begin);
     turns(control, 100)?;
     Ok(effect)
 }
 
-/// From the first station that is one too many until workers look up in the larger table.
+/// Reports stations until a larger table is published. When the turn began that took in one too many.
 fn grow(control: &mut Control, clock: &Clock) -> Result<Duration, SceneError> {
     let (fid, member) = control.place().ok_or(SceneError::Frame("place of a station"))?;
     let size = control.image.mac_table().log2();
-    let octets = control.learner.statistics().octets;
     let (mut informant, mut mac, mut begin) = (control.informant(), 0x0a00_0000_0000, None);
     until("the MAC table had grown", clock, || {
         while begin.is_none() && !informant.is_full() {
@@ -165,13 +164,14 @@ fn grow(control: &mut Control, clock: &Clock) -> Result<Duration, SceneError> {
             // There is room.
             let _ = informant.push(LearnEvent { mac, fid, member, moved_from: None });
         }
-        control.turn(clock.elapsed())?;
-        if begin.is_none() && control.learner.statistics().octets > octets {
-            begin = Some(clock.elapsed());
+        let now = clock.elapsed();
+        control.turn(now)?;
+        if control.learner.statistics().growth.is_some() {
+            begin.get_or_insert(now);
         }
-        Ok(control.image.mac_table().log2() > size && control.is_programmed())
+        Ok(control.image.mac_table().log2() > size)
     })?;
-    Ok(clock.elapsed().saturating_sub(begin.unwrap_or_default()))
+    Ok(begin.unwrap_or_default())
 }
 
 fn until(
