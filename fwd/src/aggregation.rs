@@ -36,10 +36,10 @@ impl LagCell {
         Self { buckets, floods_until: AtomicU64::new(NO_LEASE) }
     }
 
-    /// Whether flooded frames may leave by an aggregation that hosts share.
+    /// Until when flooded frames may leave by an aggregation that hosts share.
     #[inline]
-    pub(crate) fn floods(&self, now: u64) -> bool {
-        now < self.floods_until.load(Ordering::Relaxed)
+    pub(crate) fn floods_until(&self) -> u64 {
+        self.floods_until.load(Ordering::Relaxed)
     }
 
     /// As [`Live::set_lease`](crate::Live::set_lease), for what is flooded.

@@ -130,6 +130,8 @@ pub struct HeapIo {
     pub released: u64,
     /// Copies that were made.
     pub copied: u64,
+    /// Ticks that each frame in [`sent`](Self::sent) has taken to send.
+    pub ticks_per_frame: u64,
 }
 
 impl HeapIo {
@@ -149,6 +151,10 @@ impl HeapIo {
 
 impl Io for HeapIo {
     type Frame = HeapFrame;
+
+    fn now(&self, before: u64) -> u64 {
+        before + self.ticks_per_frame * self.sent_frames()
+    }
 
     fn copy(&mut self, frame: &HeapFrame) -> Option<HeapFrame> {
         if let Some(left) = &mut self.copies_left {

@@ -349,11 +349,11 @@ fn copy(
 ) -> Copy {
     if let Some(lag) = image.lag(to) {
         // That a lease has ended is a matter of time, which stands still here.
-        if mark.is_flooded() && !lag.takes_floods(to, 0) {
+        if mark.is_flooded() && lag.floods_until(to) == 0 {
             let frame = Err(DropReason::TrunkStandby);
             return Copy { interface: None, port: to.port(), frame };
         }
-        let member = lag.on_member(to, flow_of(&HeapFrame::new(frame), shape.pop()).hash);
+        let member = lag.on_member(to, || flow_of(&HeapFrame::new(frame), shape.pop()).hash);
         let none = Copy { interface: None, port: to.port(), frame: Err(DropReason::TxLinkDown) };
         return member.map_or(none, |to| local(frame, shape.pop(), shape.tci(), &to));
     }

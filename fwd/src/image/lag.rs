@@ -12,6 +12,7 @@ use super::{
     ClassEntry, ClassWord, InterfaceImage, MemberImage, NO_TPID, OtherTags, ReservedImage,
 };
 use crate::aggregation::{LagCell, LagCells, LagMember};
+use crate::live::NO_LEASE;
 
 /// An aggregation to send by.
 #[derive(Clone, Debug)]
@@ -21,20 +22,31 @@ pub(crate) struct LagImage {
     mtu: u16,
     /// Other hosts have links in it, too.
     is_shared: bool,
+    /// This host has more than one link in it: with one, every flow goes the same way.
+    has_choice: bool,
 }
 
 impl LagImage {
-    /// Whether a flooded frame may leave towards `to`, which leads to this aggregation: of the hosts that
+    /// Until when a flooded frame may leave towards `to`, which leads to this aggregation: of the hosts that
     /// share it only one sends it there.
     #[inline]
-    pub(crate) fn takes_floods(&self, to: &MemberImage, now: u64) -> bool {
-        !self.is_shared || to.takes_floods() && self.cell.floods(now)
+    pub(crate) fn floods_until(&self, to: &MemberImage) -> u64 {
+        match (self.is_shared, to.takes_floods()) {
+            (false, _) => NO_LEASE,
+            (true, false) => 0,
+            (true, true) => self.cell.floods_until(),
+        }
     }
 
     /// `to`, which leads to this aggregation, on the member that a flow leaves by; `None` if there is
     /// none at present.
     #[inline]
-    pub(crate) fn on_member(&self, to: &MemberImage, hash: u16) -> Option<MemberImage> {
+    pub(crate) fn on_member(
+        &self,
+        to: &MemberImage,
+        hash: impl FnOnce() -> u16,
+    ) -> Option<MemberImage> {
+        let hash = if self.has_choice { hash() } else { 0 };
         self.cell.member(hash).map(|member| to.on(member, self.mtu))
     }
 }
@@ -71,6 +83,7 @@ impl Lags {
                 cell: cells.lag(&lag.name),
                 mtu,
                 is_shared: lag.is_shared,
+                has_choice: lag.interfaces().count() > 1,
             });
         }
         Ok(lags)

@@ -165,7 +165,7 @@ pub(crate) struct RelayImage {
 impl RelayImage {
     /// Where the frame goes: of an aggregation always the same member, so that frames stay in order.
     pub(crate) fn to(&self) -> Option<MemberImage> {
-        self.lag.as_ref().map_or(Some(self.to), |lag| lag.on_member(&self.to, 0))
+        self.lag.as_ref().map_or(Some(self.to), |lag| lag.on_member(&self.to, || 0))
     }
 
     /// Whether a frame with this VID goes there; 0, untagged, goes everywhere.

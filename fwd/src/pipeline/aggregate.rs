@@ -2,23 +2,27 @@
 
 use bridge_model::reason::DropReason;
 
-use super::egress::{Egress, Outgoing};
+use super::egress::{Egress, Gate, Outgoing};
 use super::tunnel::flow_of;
 use crate::frame::{Frame, Io};
 use crate::image::{LagImage, MemberImage};
+use crate::live::Lease;
 
 /// `out.to` on the member that the flow of `frame` leaves by. What was flooded, here or by another host,
 /// is for one host to send.
 fn member<F: Frame>(
+    gate: &mut Gate,
     frame: &F,
     lag: &LagImage,
     out: &mut Outgoing<'_>,
 ) -> Result<MemberImage, DropReason> {
-    if out.mark().is_flooded() && !lag.takes_floods(out.to, out.ingress.now) {
+    if out.mark().is_flooded()
+        && gate.rely_on(lag.floods_until(out.to), out.ingress.now) == Lease::Over
+    {
         return Err(DropReason::TrunkStandby);
     }
-    let flow = *out.flow.get_or_insert_with(|| flow_of(frame, out.shape.pop()));
-    lag.on_member(out.to, flow.hash).ok_or(DropReason::TxLinkDown)
+    let hash = || out.flow.get_or_insert_with(|| flow_of(frame, out.shape.pop())).hash;
+    lag.on_member(out.to, hash).ok_or(DropReason::TxLinkDown)
 }
 
 impl<F: Frame> Egress<F> {
@@ -32,7 +36,7 @@ impl<F: Frame> Egress<F> {
         out: &Outgoing<'_>,
     ) {
         let mut out = *out;
-        match member(&frame, lag, &mut out) {
+        match member(&mut self.gate, &frame, lag, &mut out) {
             Ok(to) => self.forward_long(io, frame, &Outgoing { to: &to, ..out }),
             Err(reason) => self.drop(io, frame, reason, origin(&out)),
         }
@@ -47,7 +51,7 @@ impl<F: Frame> Egress<F> {
         lag: &LagImage,
         out: &mut Outgoing<'_>,
     ) {
-        match member(frame, lag, out) {
+        match member(&mut self.gate, frame, lag, out) {
             Ok(to) => self.forward_copy(io, frame, &mut Outgoing { to: &to, ..*out }),
             Err(reason) => {
                 self.counters.copied(1);

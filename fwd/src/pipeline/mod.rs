@@ -174,8 +174,8 @@ impl<F: Frame> Worker<F> {
         io.passed(Stage::Rewrite);
     }
 
-    /// Ends the turn: sends what waits, gives buffers back, publishes counters. `now` is the present and
-    /// not the beginning of the turn, during which a lease may have ended.
+    /// Ends the turn: sends what waits, gives buffers back, publishes counters. Whether a lease has ended since
+    /// `now` is for [`Io::now`] to say.
     #[inline]
     pub fn flush<I: Io<Frame = F>>(&mut self, io: &mut I, now: u64) {
         self.now = now;
@@ -200,7 +200,7 @@ impl<F: Frame> Worker<F> {
     /// [need a lease](Note::needs_lease) may not leave by `interface` any more.
     #[inline]
     pub fn is_standby(&self, interface: InterfaceId, now: u64) -> bool {
-        self.egress.gate.is_closed(interface, now)
+        self.egress.gate.is_closed(interface, || now)
     }
 
     /// Counts frames that another worker [handed over](Io::hand_over) and that cannot be sent by

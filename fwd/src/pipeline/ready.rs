@@ -28,11 +28,15 @@ pub(super) fn make_ready<F: Frame>(image: &Image, frames: &mut [F], scratch: &mu
     for index in 0..frames.len().min(BURST) {
         let Some(to) = member(image, scratch, index) else { continue };
         let (pop, push) = (scratch.shapes[index].pop(), to.push.count());
-        let change = 1 << (pop + push);
+        let is_lag = image.lag(to).is_some();
+        let change = 1 << (pop + push + 16 * usize::from(is_lag));
         if tried & change == 0 {
             tried |= change;
             let is_plain = image.peer(to).is_some_and(|(peer, _)| peer.max_plain_frame > 0);
             ready += match (pop, push) {
+                (0, 1) if is_lag => distribute_all::<F, 0>(image, frames, scratch),
+                (4, 1) if is_lag => distribute_all::<F, 4>(image, frames, scratch),
+                _ if is_lag => 0,
                 (0, 0) => retag_all::<F, 0, 0>(image, frames, scratch),
                 (0, 1) => retag_all::<F, 0, 1>(image, frames, scratch),
                 (4, 0) => retag_all::<F, 4, 0>(image, frames, scratch),
@@ -69,11 +73,40 @@ fn retag_all<F: Frame, const POP: usize, const PUSH: usize>(
     frames: &mut [F],
     scratch: &mut Scratch,
 ) -> usize {
+    retag_each::<F, POP, PUSH>(frames, scratch, |_, scratch, index| {
+        member(image, scratch, index).copied()
+    })
+}
+
+/// The same for tagged frames that leave by an aggregation. What another host has flooded may be for a third one to
+/// send, and is left for a closer look.
+#[inline(never)]
+fn distribute_all<F: Frame, const POP: usize>(
+    image: &Image,
+    frames: &mut [F],
+    scratch: &mut Scratch,
+) -> usize {
+    retag_each::<F, POP, 1>(frames, scratch, |frame, scratch, index| {
+        let to = member(image, scratch, index)?;
+        let lag = image.lag(to).filter(|_| !scratch.classes[index].mark.is_flooded())?;
+        lag.on_member(to, || Flow::of(frame.bytes(), POP).hash)
+    })
+}
+
+/// `place` says where a frame leaves.
+#[inline(always)]
+#[expect(clippy::inline_always, reason = "compiled for each kind of place")]
+fn retag_each<F: Frame, const POP: usize, const PUSH: usize>(
+    frames: &mut [F],
+    scratch: &mut Scratch,
+    place: impl Fn(&F, &Scratch, usize) -> Option<MemberImage>,
+) -> usize {
     let mut ready = 0;
     for (index, frame) in (0..BURST).zip(frames) {
         let shape = scratch.shapes[index];
-        if let Some(&to) = member(image, scratch, index)
-            && (shape.pop(), to.push.count()) == (POP, PUSH)
+        if shape.pop() == POP
+            && let Some(to) = place(frame, scratch, index)
+            && to.push.count() == PUSH
             && fits_plainly(frame, (POP, PUSH), &to)
             && retag(frame, (POP, PUSH), shape.tci(), to.push)
         {

@@ -14,6 +14,7 @@ use fwd::mac::Isa;
 
 use crate::bench::Bench;
 use crate::generate::{self, name};
+use crate::leases::turn;
 
 const NOW: Duration = Duration::from_secs(1);
 const SITE: &str = "
@@ -27,10 +28,21 @@ accessPorts: [{name: a, bridge: web, host: gw, interface: eth3}]
 ";
 const MEMBERS: [InterfaceId; 3] = [InterfaceId(0), InterfaceId(1), InterfaceId(2)];
 const A: InterfaceId = InterfaceId(3);
+const U: InterfaceId = InterfaceId(4);
 const BROADCAST: u64 = 0xffff_ffff_ffff;
 const LACP: u64 = 0x0180_c200_0002;
 const ANN: u64 = 0x0200_0000_000a;
 const BOB: u64 = 0x0200_0000_000b;
+
+/// VLAN 20 of a plain trunk on [`U`] leads into the same bridge.
+fn with_another_trunk() -> String {
+    SITE.replace("gatewayBridges: [", "gatewayBridges: [{name: h}, ")
+        .replace("trunks: [", "trunks: [{name: u, gatewayBridge: h, host: gw, interface: eth4}, ")
+        .replace(
+            "vlanLinks: [",
+            "vlanLinks: [{gatewayBridge: h, vid: 20, bridge: web, join: true}, ",
+        )
+}
 
 fn view() -> HostView {
     let mut view = generate::view();
@@ -110,11 +122,28 @@ fn a_flow_leaves_by_one_member_and_flows_by_all_that_are_open() {
 
 #[test]
 fn a_known_destination_is_reached_by_the_same_member_as_by_flooding() {
-    let mut bench = bench(&MEMBERS);
-    let data = frame(BOB, ANN, None, 64);
-    let flooded = bench.frame(NOW, A, &data).sent;
-    bench.frame(NOW, MEMBERS[0], &frame(BROADCAST, BOB, Some(10), 64));
-    assert_eq!(bench.burst(NOW, A, &[&data, &data]).sent, [&flooded[..], &flooded[..]].concat());
+    // From an access port, and from another trunk.
+    for (by, tag, tag_octets) in [(A, None, 0), (U, Some(0x6014), 4)] {
+        let mut bench = bench(&MEMBERS);
+        bench.reconfigure(site::parse("site.yaml", &with_another_trunk()).unwrap(), view(), NOW);
+        // One that has to be padded, those that just fit, and one that is too long.
+        let lengths = [56, 64, 1410, 1414, 1415].into_iter().cycle();
+        let flow = |(from, octets): (u64, usize)| frame(BOB, BOB + from, tag, octets + tag_octets);
+        let frames: Vec<_> = (1..=30).zip(lengths).map(flow).collect();
+        let frames: Vec<&[u8]> = frames.iter().map(Vec::as_slice).collect();
+        let by_members = |bench: &mut Bench| {
+            let mut sent = bench.burst(NOW, by, &frames).sent;
+            sent.retain(|(to, _)| MEMBERS.contains(to));
+            sent.sort_by_key(|(to, _)| *to);
+            sent
+        };
+        let flooded = by_members(&mut bench);
+        assert_eq!(flooded.len(), 24);
+        bench.frame(NOW, MEMBERS[0], &frame(BROADCAST, BOB, Some(10), 64));
+        assert_eq!(by_members(&mut bench), flooded);
+        distribute(&bench, &[]);
+        assert_eq!(bench.burst(NOW, by, &frames).dropped, [DropReason::TxLinkDown; 30]);
+    }
 }
 
 #[test]
@@ -167,4 +196,18 @@ fn a_packet_fits_if_every_member_takes_it() {
     assert_eq!(bench.frame(NOW, A, &frame(BROADCAST, ANN, None, 1414)).sent.len(), 1);
     let seen = bench.frame(NOW, A, &frame(BROADCAST, ANN, None, 1415));
     assert_eq!(seen.dropped, [DropReason::MtuExceeded]);
+}
+
+#[test]
+fn l2_a_flood_does_not_leave_by_a_shared_aggregation_once_the_lease_is_over_that_let_it_in() {
+    let site = SITE
+        .replace("{name: gw}", "{name: gw}, {name: gw-b}")
+        .replace("{name: g}", "{name: g, mode: mlag}")
+        .replace("{host: gw, interface: eth2}", "{host: gw-b, interface: eth2}");
+    let mut bench = bench(&MEMBERS[..2]);
+    bench.reconfigure(site::parse("site.yaml", &site).unwrap(), view(), NOW);
+    bench.learner.live().lags().lag(&name("bond0")).set_lease(105);
+    let flood = [frame(BROADCAST, ANN, None, 64)];
+    assert_eq!(turn(&mut bench, (100, 104), A, &flood).sent.len(), 1);
+    assert_eq!(turn(&mut bench, (104, 105), A, &flood).dropped, [DropReason::TrunkStandby]);
 }

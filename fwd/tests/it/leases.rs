@@ -135,6 +135,15 @@ fn l2_nothing_leaves_by_a_vid_of_a_trunk_whose_lease_is_over_and_all_else_on_its
 }
 
 #[test]
+fn l2_a_lease_that_ends_while_one_device_sends_is_over_for_the_next() {
+    let mut bench = bench();
+    bench.io.ticks_per_frame = 10;
+    bench.learner.live().set_lease(SHARED, NOW + 5);
+    let seen = turn(&mut bench, (NOW, NOW), SHARED, &[frame(BROADCAST, ANN, Some(10))]);
+    assert_eq!((seen.sent.len(), seen.dropped), (1, vec![STANDBY; 3]));
+}
+
+#[test]
 fn l2_control_frames_and_other_ports_of_the_interface_are_heard_without_a_lease() {
     let mut bench = bench();
     bench.learner.live().set_lease(SHARED, 0);

@@ -144,11 +144,11 @@ impl DpdkIo {
     /// What came from a trunk and leaves by another kind of port was last looked at by the worker that
     /// took it: if this one does not run for as long as a lease, such frames may be late.
     #[inline]
-    pub(crate) fn send_for_others(&mut self, worker: &mut Worker<MbufFrame>, now: u64) -> bool {
-        !self.inbound.is_empty() && self.send_inbound(worker, now)
+    pub(crate) fn send_for_others(&mut self, worker: &mut Worker<MbufFrame>) -> bool {
+        !self.inbound.is_empty() && self.send_inbound(worker)
     }
 
-    fn send_inbound(&mut self, worker: &mut Worker<MbufFrame>, now: u64) -> bool {
+    fn send_inbound(&mut self, worker: &mut Worker<MbufFrame>) -> bool {
         let mut any = false;
         for inbound in &mut self.inbound {
             let interface = inbound.interface;
@@ -160,7 +160,7 @@ impl DpdkIo {
                 continue;
             }
             any = true;
-            if worker.is_standby(interface, now) {
+            if worker.is_standby(interface, rte_rs::ticks()) {
                 self.hand_over_lost += stuck.stand_by(worker, interface);
             }
             match self.transmit.get_mut(interface.index()) {
@@ -229,6 +229,11 @@ impl DpdkIo {
 
 impl Io for DpdkIo {
     type Frame = MbufFrame;
+
+    #[inline]
+    fn now(&self, _: u64) -> u64 {
+        rte_rs::ticks()
+    }
 
     #[inline]
     fn copy(&mut self, frame: &MbufFrame) -> Option<MbufFrame> {

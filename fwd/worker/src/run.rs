@@ -139,10 +139,8 @@ impl Loop {
             }
         }
         busy |= self.originate();
-        // A worker that did not run for a while must not send by a lease that has ended since.
-        let end = rte_rs::ticks();
-        self.worker.flush(&mut self.io, end);
-        if self.io.send_for_others(&mut self.worker, end) {
+        self.worker.flush(&mut self.io, now);
+        if self.io.send_for_others(&mut self.worker) {
             busy = true;
             self.worker.publish();
         }
@@ -188,7 +186,7 @@ impl Loop {
         )]
         let deadline = Instant::now() + LAST_FRAMES;
         loop {
-            let busy = self.io.send_for_others(&mut self.worker, rte_rs::ticks());
+            let busy = self.io.send_for_others(&mut self.worker);
             #[expect(clippy::disallowed_methods, reason = "as above")]
             let late = Instant::now() >= deadline;
             if late || (!busy && self.io.nobody_hands_over()) {

@@ -87,15 +87,8 @@ pub fn measure(
     Ok(points)
 }
 
-/// Sends `bursts` bursts between so many stations through the function that `instructions` counts in; how many
-/// frames left.
-pub fn count(
-    direction: Direction,
-    stations: usize,
-    isa: Isa,
-    bursts: usize,
-) -> Result<u64, SceneError> {
-    let mut scene = Scene::new(stations, Order::Random, isa)?;
+/// Sends `bursts` bursts through the function that `instructions` counts in; how many frames left.
+pub fn count(mut scene: Scene, direction: Direction, bursts: usize) -> Result<u64, SceneError> {
     scene.run(direction, traffic::BATCH)?;
     Ok(scene.run_counted(direction, bursts)?.sent)
 }

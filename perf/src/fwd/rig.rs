@@ -179,7 +179,8 @@ impl Control {
         isa: Isa,
         workers: usize,
     ) -> Result<(Self, Vec<Hand>), SceneError> {
-        let (topology, view) = (parse(site)?, view(interfaces)?);
+        let (topology, mut view) = (parse(site)?, view(interfaces)?);
+        view.lags_up.extend(topology.lags.keys().cloned());
         let mut numbering = Numbering::default();
         let tables = compile(&topology, &view, &mut numbering)?.tables;
         // Room for what later sites have.

@@ -3,6 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bridge_model::lacp::Distribution;
+use bridge_model::types::InterfaceId;
 use fwd::frame::BURST;
 use fwd::mac::Isa;
 
@@ -44,9 +46,25 @@ impl Scene {
         isa: Isa,
         room: Room,
     ) -> Result<Self, SceneError> {
-        let stations = (macs / 2).max(1);
-        let mut rig = Rig::with_room(SITE, interfaces(), room, isa)?;
-        let mut traffic = Traffic::new(order.of(stations));
+        Self::of(Rig::with_room(SITE, interfaces(), room, isa)?, macs, order)
+    }
+
+    /// The same with the trunk on an aggregation of two links, so that flows are hashed. All leave by the first.
+    pub fn aggregated(macs: usize, isa: Isa) -> Result<Self, SceneError> {
+        let site = SITE.replace("host: gw, interface: trunk", "lag: bond")
+            + "lags: [{name: bond, members: [{host: gw, interface: trunk}, {host: gw, interface: spare}]}]";
+        let rig = Rig::new(&site, interfaces().into_iter().chain(["spare".to_owned()]), macs, isa)?;
+        let (cells, name, first) =
+            (rig.control.learner.live().lags(), "bond".parse()?, InterfaceId(0));
+        let mut distribution = Distribution::default();
+        distribution.set(&[first]);
+        cells.lag(&name).distribute(&distribution);
+        cells.member(&name, first).collect(true);
+        Self::of(rig, macs, Order::Random)
+    }
+
+    fn of(mut rig: Rig, macs: usize, order: Order) -> Result<Self, SceneError> {
+        let mut traffic = Traffic::new(order.of((macs / 2).max(1)));
         learn(&mut rig.control, &mut rig.hand, &mut traffic)?;
         Ok(Self { rig, traffic })
     }

@@ -19,7 +19,7 @@ use clap::ValueEnum;
 
 use crate::fwd::flood::{self, Target};
 use crate::fwd::tunnel::{self, Way, Wrapping};
-use crate::fwd::{self, Direction, SceneError};
+use crate::fwd::{self, Direction, Order, SceneError};
 
 pub use budget::{Budget, BudgetError, Verdict};
 pub use callgrind::{Costs, Place};
@@ -33,6 +33,8 @@ pub enum Scene {
     VlanPush,
     /// Trunk to access port, all from one station to one other.
     VlanTrain,
+    /// Access port to a trunk on an aggregation: the flow is hashed, and the tag goes on.
+    VlanLag,
     /// A VLAN into a VXLAN tunnel over IPv4.
     VxlanEncap,
     /// Out of the tunnel into the VLAN.
@@ -56,13 +58,19 @@ impl Scene {
 
     /// Runs it; how many frames left while the forwarder was counted.
     pub fn run(self, isa: Isa) -> Result<u64, SceneError> {
-        let vlan = |direction, stations| fwd::count(direction, stations, isa, BURSTS);
+        let vlan = |direction, stations| {
+            fwd::count(fwd::Scene::new(stations, Order::Random, isa)?, direction, BURSTS)
+        };
         let vxlan = |way| tunnel::count(Wrapping::VxlanV4, way, isa, BURSTS);
         let flood = |target| flood::count(target, COPIES, isa, BURSTS / usize::from(COPIES));
         match self {
             Self::VlanPop => vlan(Direction::TrunkToAccess, fwd::COUNTED_MACS),
             Self::VlanPush => vlan(Direction::AccessToTrunk, fwd::COUNTED_MACS),
             Self::VlanTrain => vlan(Direction::TrunkToAccess, 2),
+            Self::VlanLag => {
+                let scene = fwd::Scene::aggregated(fwd::COUNTED_MACS, isa)?;
+                fwd::count(scene, Direction::AccessToTrunk, BURSTS)
+            }
             Self::VxlanEncap => vxlan(Way::Encapsulate),
             Self::VxlanDecap => vxlan(Way::Decapsulate),
             Self::FloodPorts => flood(Target::Ports),

@@ -26,9 +26,6 @@ SPARED = 0 if GAP_MS <= 50 else PER_SECOND * GAP_MS / 4000
 
 _LASTS = 1.0  # seconds that a fault lasts at least, so that all it causes falls into its time
 _PATIENCE = 10.0  # seconds for the streams to pass again while it lasts
-# A worker that is stopped while it hands frames to a device goes on with that when it is continued: they leave late,
-# whatever the lease says by then.
-_BURST = 8
 _HELD = PER_SECOND // 10  # frames that a packet socket holds back at most: a tenth of a second's
 _WAYS = (UP, DOWN, UP_ONE, DOWN_ONE)
 
@@ -140,12 +137,10 @@ class Fault:
     after: dict
     trouble: str = ""  # why it does not count as survived
 
-    late: int = 0  # frames that may have left late
-
     @property
     def once(self):
-        """No frame twice, or back where it came from, but for those that may have left late."""
-        return self.extra <= self.late
+        """No frame twice, or back where it came from."""
+        return self.extra == 0
 
     @property
     def extra(self):
@@ -174,7 +169,7 @@ def _extra(outcome):
     return max([0, *outcome.doubled.values(), *outcome.returned.values()])
 
 
-def play(pair, cause, late=0):
+def play(pair, cause):
     """Has something fail, waits for the streams, mends it, and waits until all is ready for the next."""
     streams = pair.streams
     first = streams.mark()
@@ -190,7 +185,7 @@ def play(pair, cause, late=0):
         trouble = str(error)
     last = streams.settled()
     return Fault({way: streams.outcome(way, first, middle) for way in streams.ways},
-                 {way: streams.outcome(way, middle, last) for way in streams.ways}, trouble, late)
+                 {way: streams.outcome(way, middle, last) for way in streams.ways}, trouble)
 
 
 def judge(report, what, fault):
@@ -214,8 +209,7 @@ def _named(report, pair, first=None):
             ("frozen for 1 s", lambda name: pair.pause(name, 1.0)),
             ("stopped and started", pair.stop))[:first]:
         name = pair.forwarder()
-        late = _BURST if what.startswith("frozen") else 0
-        judge(report, f"{name}, which forwards: {what}", play(pair, lambda: cause(name), late))
+        judge(report, f"{name}, which forwards: {what}", play(pair, lambda: cause(name)))
 
 
 def lead(pair, name):
@@ -241,7 +235,6 @@ def _leaders(report, pair):
     fault = play(pair, lambda: pair.kill(WITNESS))
     judge(report, "the witness, which follows, is killed", fault)
     report.check("and the same gateway forwards", pair.forwarder() == forwards, pair.forwarder())
-
 
 
 def _leaderless(report, pair):
@@ -286,7 +279,7 @@ def random_faults(report, pair, count, seed):
         target = draw.choices((forwards, other, WITNESS), (6, 2, 1))[0]
         if target == WITNESS and kind in ("stop", "unplug", "pause"):
             kind = "kill"
-        fault = play(pair, lambda: kinds[kind](target), _BURST if kind == "pause" else 0)
+        fault = play(pair, lambda: kinds[kind](target))
         what = f"{number}: {kind} {target}" + (", which forwards" if target == forwards else "")
         faults.setdefault(kind, []).append(fault)
         report.say(f"{what}: {fault.gap_ms:.0f} ms")
@@ -340,6 +333,6 @@ def _whole(report, streams, last):
     """Over the whole run, so that nothing hides between two faults."""
     outcomes = {way: streams.outcome(way, 0, last) for way in _WAYS}
     report.check("over the whole run: " + "; ".join(f"{way}: {outcome}" for way, outcome in outcomes.items()),
-                 all(_extra(outcome) <= _BURST * (2 + FAULTS) for outcome in outcomes.values()))
+                 not any(_extra(outcome) for outcome in outcomes.values()))
     report.check("every copy had its tag, and the sniffers lost nothing",
                  not streams.mistagged and not streams.overruns, (streams.mistagged, streams.overruns))

@@ -4,7 +4,7 @@ use bridge_model::reason::DropReason;
 use bridge_model::types::InterfaceId;
 use rtrb::Producer;
 
-use super::{Egress, Origin};
+use super::{Bin, Egress, Origin, Queue};
 use crate::counters::{CounterWriter, Note};
 use crate::events::{self, DropSample};
 use crate::frame::{BURST, Frame, FrameBurst, Io};
@@ -80,36 +80,44 @@ impl<F: Frame> Egress<F> {
     /// Sends what waits for one device. Both queues are empty afterwards.
     #[inline(never)]
     pub(super) fn send<I: Io<Frame = F>>(&mut self, io: &mut I, interface: InterfaceId, now: u64) {
-        if self.gate.is_closed(interface, now) {
-            self.withhold(io, interface, now);
+        self.send_queue(io, interface, |bin| &mut bin.ahead, now);
+        if self.gate.is_closed(interface, || io.now(now)) {
+            self.withhold(io, interface, io.now(now));
         }
-        let Some(bin) = self.bins.get_mut(interface.index()) else { return };
-        for queue in [&mut bin.ahead, &mut bin.data] {
-            if queue.frames.is_empty() {
-                continue;
-            }
-            let waiting = queue.frames.len().min(BURST);
-            let notes = &queue.notes[..waiting];
-            let handed = io.hand_over(interface, &mut queue.frames, notes).min(waiting);
-            if handed > 0 {
-                self.counters.handed_over(handed as u64);
-            }
-            let notes = &notes[handed..];
-            let unsent = transmit(io, interface, &mut queue.frames);
-            let (sent, left) = notes.split_at(notes.len().saturating_sub(unsent));
-            count_sent(&mut self.counters, sent);
-            if unsent > 0 {
-                let up = io.link_up(interface);
-                let reason = if up { DropReason::TxFull } else { DropReason::TxLinkDown };
-                for (frame, note) in queue.frames.iter().zip(left) {
-                    let origin = Origin { interface, port: note.port(), now };
-                    if self.counters.dropped(origin.port, reason) {
-                        sample(&mut self.counters, &mut self.samples, frame, reason, origin);
-                    }
+        self.send_queue(io, interface, |bin| &mut bin.data, now);
+    }
+
+    #[inline]
+    fn send_queue<I: Io<Frame = F>>(
+        &mut self,
+        io: &mut I,
+        interface: InterfaceId,
+        which: impl FnOnce(&mut Bin<F>) -> &mut Queue<F>,
+        now: u64,
+    ) {
+        let queue = self.bins.get_mut(interface.index()).map(which);
+        let Some(queue) = queue.filter(|queue| !queue.frames.is_empty()) else { return };
+        let waiting = queue.frames.len().min(BURST);
+        let notes = &queue.notes[..waiting];
+        let handed = io.hand_over(interface, &mut queue.frames, notes).min(waiting);
+        if handed > 0 {
+            self.counters.handed_over(handed as u64);
+        }
+        let notes = &notes[handed..];
+        let unsent = transmit(io, interface, &mut queue.frames);
+        let (sent, left) = notes.split_at(notes.len().saturating_sub(unsent));
+        count_sent(&mut self.counters, sent);
+        if unsent > 0 {
+            let up = io.link_up(interface);
+            let reason = if up { DropReason::TxFull } else { DropReason::TxLinkDown };
+            for (frame, note) in queue.frames.iter().zip(left) {
+                let origin = Origin { interface, port: note.port(), now };
+                if self.counters.dropped(origin.port, reason) {
+                    sample(&mut self.counters, &mut self.samples, frame, reason, origin);
                 }
-                io.release(&mut queue.frames);
-                queue.frames.clear();
             }
+            io.release(&mut queue.frames);
+            queue.frames.clear();
         }
     }
 

@@ -18,7 +18,7 @@ use crate::live::{Lease, Live, NO_LEASE};
 #[derive(Debug)]
 pub(in crate::pipeline) struct Gate {
     live: Arc<Live>,
-    /// The least end of the leases under which bursts were taken since the last flush. From then on
+    /// The least end of the leases under which frames were taken or flooded since the last flush. From then on
     /// another host may have forwarded the same frames.
     taken_until: u64,
 }
@@ -32,7 +32,13 @@ impl Gate {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
     pub(in crate::pipeline) fn take(&mut self, interface: InterfaceId, now: u64) -> Lease {
-        let until = self.live.lease(interface);
+        self.rely_on(self.live.lease(interface), now)
+    }
+
+    /// Whether a lease that ends at `until` holds. If so, nothing of this turn leaves later than that.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
+    pub(in crate::pipeline) fn rely_on(&mut self, until: u64, now: u64) -> Lease {
         if now >= until {
             return Lease::Over;
         }
@@ -40,10 +46,16 @@ impl Gate {
         Lease::Valid
     }
 
-    /// Whether some of the data that waits for `interface` must not leave any more.
+    /// Whether some of the data that waits for `interface` must not leave any more. The clock is read only where there
+    /// is a lease, and last.
     #[inline]
-    pub(in crate::pipeline) fn is_closed(&self, interface: InterfaceId, now: u64) -> bool {
-        now >= self.live.lease(interface).min(self.taken_until)
+    pub(in crate::pipeline) fn is_closed(
+        &self,
+        interface: InterfaceId,
+        now: impl FnOnce() -> u64,
+    ) -> bool {
+        let until = self.live.lease(interface).min(self.taken_until);
+        until != NO_LEASE && now() >= until
     }
 
     /// Whether this is among it, if there is any. Of data that has waited for too long nobody knows where
