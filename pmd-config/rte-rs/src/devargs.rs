@@ -215,7 +215,8 @@ impl DeviceSpec {
     ) -> Result<Self, InvalidSpec> {
         let socket = checked_path("socket", socket, SOCKET_PATH_MAX)?;
         let server = u8::from(role == Role::Server);
-        let arguments = format!("path={socket},queues={queues},server={server}");
+        // Packed rings, if the peer has them: both sides touch one cache line for four frames.
+        let arguments = format!("path={socket},queues={queues},server={server},packed_vq=1");
         Self::vdev("net_virtio_user", name, arguments)
     }
 

@@ -162,9 +162,12 @@ fn arguments(options: &EalOptions) -> Result<Vec<CString>, EalError> {
         "--no-telemetry".to_owned(),
     ];
     match options.memory {
-        Memory::Hugepages { mebibytes } => {
-            words.extend(["--in-memory".to_owned(), format!("-m{mebibytes}")]);
-        }
+        // In one file, not one for each page: virtio-user can show its peer no more than eight.
+        Memory::Hugepages { mebibytes } => words.extend([
+            "--in-memory".to_owned(),
+            "--single-file-segments".to_owned(),
+            format!("-m{mebibytes}"),
+        ]),
         // DPDK 22.11 refuses `--in-memory` here and blames `--legacy-mem`.
         Memory::Ordinary { mebibytes } => words.extend([
             "--no-huge".to_owned(),
