@@ -25,7 +25,9 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bridge_model::topology::Lag;
+use nix::sched::{sched_getaffinity, sched_setaffinity};
 use nix::sys::signal::{SigSet, Signal};
+use nix::unistd::Pid;
 use rte_rs::KernelLink;
 
 use crate::interface::Interface;
@@ -147,6 +149,12 @@ impl Guard {
     /// The system has no room for another thread.
     pub fn follow(&mut self, shared: Arc<Shared>, leases: Arc<Keeper>) -> std::io::Result<()> {
         let Some(pipe) = self.pipe.take() else { return Ok(()) };
+        // It was started before the CPUs were shared out, and would interrupt a worker with every beat.
+        if shared.workers.iter().any(|worker| worker.is_alone)
+            && let Err(error) = keep_beside(self.process.id())
+        {
+            tracing::warn!(%error, "the process that guards the carrier may run on the CPU of a worker");
+        }
         let stopped = Arc::clone(&self.stop);
         let thread = std::thread::Builder::new().name("sluice-beat".to_owned());
         let thread = thread.spawn(move || {
@@ -170,6 +178,17 @@ impl Drop for Guard {
         drop(self.pipe.take());
         let _ = self.process.wait();
     }
+}
+
+/// Keeps all threads of a process on the CPUs of the calling thread.
+fn keep_beside(process: u32) -> std::io::Result<()> {
+    let cpus = sched_getaffinity(Pid::from_raw(0))?;
+    for thread in std::fs::read_dir(format!("/proc/{process}/task"))? {
+        if let Ok(id) = thread?.file_name().to_string_lossy().parse() {
+            sched_setaffinity(Pid::from_raw(id), &cpus)?;
+        }
+    }
+    Ok(())
 }
 
 fn beat(
@@ -217,6 +236,8 @@ impl Look {
 
 /// The life of the process beside the daemon: until that says farewell or is dead.
 pub fn watch() {
+    // Or `top` calls it "exe".
+    let _ = nix::sys::prctl::set_name(c"sluice-guard");
     // A terminal and a service manager send these to the whole group. This process ends after the daemon.
     let ends: SigSet = [Signal::SIGTERM, Signal::SIGINT, Signal::SIGHUP].into_iter().collect();
     let _ = ends.thread_block();
@@ -334,6 +355,16 @@ mod tests {
         assert_eq!(guarded.lost(PATIENCE, PATIENCE), Links::from([1]));
         assert_eq!(guarded.lost(PATIENCE, PATIENCE_BUSY), Links::new());
         assert_eq!(guarded.lost(PATIENCE_CABLE, PATIENCE), Links::from([1, 2]));
+    }
+
+    #[test]
+    fn a_process_that_was_started_earlier_is_kept_off_the_cpus_of_workers() {
+        let mut process = Command::new("cat").stdin(Stdio::piped()).spawn().unwrap();
+        rte_rs::pin_to_cpu(nix::sched::sched_getcpu().unwrap().try_into().unwrap()).unwrap();
+        keep_beside(process.id()).unwrap();
+        let cpus = |id: u32| sched_getaffinity(Pid::from_raw(id.cast_signed())).unwrap();
+        assert_eq!(cpus(process.id()), cpus(0));
+        process.wait().unwrap();
     }
 
     #[test]

@@ -3,6 +3,7 @@
 
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::thread;
 use std::time::Duration;
 
@@ -19,7 +20,9 @@ use crate::profile::{Profile, Stream, is_own};
 use crate::search::{Found, LOADS, Load, Trial};
 use crate::tally::Tally;
 
-/// How often the watching thread looks, and so the most that a step takes longer.
+/// How often progress is passed on. Seldom: the thread that does it may be on the core of what is measured.
+const WATCH: Duration = Duration::from_millis(500);
+/// How often a link is looked at.
 const LOOK: Duration = Duration::from_millis(10);
 /// Stations introduced per second: each may cost the device under test a slow path.
 const INTRODUCTIONS: f64 = 500_000.0;
@@ -303,13 +306,15 @@ impl Session {
     ) -> Result<Outcome, SessionError> {
         let (eal, cpu, engine) = (&self.running.eal, self.cpu, &mut self.engine);
         let (progress, mut seen) = rtrb::RingBuffer::new(4);
+        let (running, ended) = mpsc::channel::<()>();
         thread::scope(|scope| {
             let poll = scope.spawn(move || -> Result<Outcome, SessionError> {
-                let _lcore = on_core(eal, cpu)?;
+                let _until_the_end = (running, on_core(eal, cpu)?);
                 Ok(engine.run(streams, length, Watch { stop, progress })?)
             });
-            while !poll.is_finished() {
-                thread::sleep(LOOK);
+            let mut is_running = true;
+            while is_running {
+                is_running = ended.recv_timeout(WATCH) == Err(RecvTimeoutError::Timeout);
                 while let Ok(progress) = seen.pop() {
                     watch(&progress);
                 }
