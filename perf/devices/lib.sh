@@ -3,7 +3,7 @@
 #
 # `DEVICE describe` prints TOML:
 #   name          as reports call it
-#   works         which it can do of "access", "trunks", "encap", "decap"
+#   works         which it can do of "access", "trunks", "encap", "decap", "vhost"
 #   missing       what has to be installed first, if anything
 #   more_queues   queue pairs that it brings to each socket beside the first (0)
 #   warm_up_us    how much longer it has to warm up for each station (0)
@@ -11,7 +11,8 @@
 #   link          "memif", or "veth" as in linux-bridge
 #
 # `DEVICE run` forwards until its standard input ends. It is told in the environment:
-#   FOLDER             has the generator's memif sockets, near.sock and far.sock, and room for files
+#   FOLDER             has the generator's memif sockets, near.sock and far.sock, and room for files; for the
+#                      work "vhost" the device makes these two, as a vhost-user server
 #   CPU, HELPER_CPU    where its one worker polls, and where its other threads may run
 #   PASSES             how often a frame passes it: see `ports`
 #   MACS               entries that its MAC tables get, all passes together
@@ -30,7 +31,7 @@ ports() {
     for ((port = 0; port <= last; port++)); do
         kind=trunk role=client link=cable$(((port + 1) / 2))
         case $WORK/$((port % 4)) in
-        access/[12]) kind=access ;;
+        access/[12] | vhost/1) kind=access ;;
         encap/1 | decap/1) kind=underlay ;;
         esac
         if ((port == 0)); then

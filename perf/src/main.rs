@@ -197,6 +197,9 @@ fn run(bench: &Bench) -> Result<ExitCode, Failure> {
         let failed = |error| Failure::Write { file: file.clone(), error };
         fs::write(file, text + "\n").map_err(failed)?;
     }
+    if let Points::Peers(points) = &report.points {
+        peers::judge(points)?;
+    }
     Ok(ExitCode::SUCCESS)
 }
 

@@ -32,7 +32,9 @@ pub enum Neighbor {
     Ordinary,
     /// Each frame from another address that nobody has heard of, to one that nobody knows.
     RandomSources,
-    /// The same with addresses that a table hashed by CRC32 would put into one bucket.
+    /// The same, and the port has storm control.
+    LimitedRandomSources,
+    /// Without it, and with addresses that a table hashed by CRC32 would put into one bucket.
     Colliding,
     /// Broadcasts.
     Broadcasts,
@@ -42,14 +44,20 @@ pub enum Neighbor {
 
 impl Neighbor {
     /// Those that are hostile.
-    pub const HOSTILE: [Self; 4] =
-        [Self::RandomSources, Self::Colliding, Self::Broadcasts, Self::LimitedBroadcasts];
+    pub const HOSTILE: [Self; 5] = [
+        Self::RandomSources,
+        Self::LimitedRandomSources,
+        Self::Colliding,
+        Self::Broadcasts,
+        Self::LimitedBroadcasts,
+    ];
 
     /// As printed.
     pub const fn name(self) -> &'static str {
         match self {
             Self::Ordinary => "ordinary traffic",
             Self::RandomSources => "random sources to unknown destinations",
+            Self::LimitedRandomSources => "random sources, with storm control",
             Self::Colliding => "addresses that collide under CRC32",
             Self::Broadcasts => "broadcast storm",
             Self::LimitedBroadcasts => "broadcast storm, with storm control",
@@ -95,6 +103,7 @@ pub fn measure(isa: Isa, runs: usize) -> Result<Vec<HostilePoint>, SceneError> {
 fn site(neighbor: Neighbor) -> String {
     let storm = match neighbor {
         Neighbor::LimitedBroadcasts => "{broadcast: 1000}",
+        Neighbor::LimitedRandomSources => "{unknownUnicast: 1000}",
         _ => "{broadcast: unlimited, unknownUnicast: unlimited}",
     };
     format!(
@@ -181,7 +190,9 @@ impl Scene {
         }
         match self.neighbor {
             Neighbor::Ordinary => known,
-            Neighbor::RandomSources => (individual(word), individual(scatter(word))),
+            Neighbor::RandomSources | Neighbor::LimitedRandomSources => {
+                (individual(word), individual(scatter(word)))
+            }
             Neighbor::Colliding => {
                 (self.colliding.address(word), self.colliding.address(scatter(word)))
             }

@@ -149,6 +149,13 @@ fn targets(text: &mut String, result: &RunResult) {
     text.push_str("</table></div>\n</section>\n");
 }
 
+/// What the figures of one plot have in common. Percentiles are curves, and ratios to different things have no
+/// common scale.
+fn kind(figure: &Figure) -> (Unit, bool, Option<&str>) {
+    let ratio = (figure.unit == Unit::Times).then_some(figure.series.as_str());
+    (figure.unit, plot::percentile(&figure.at).is_some(), ratio)
+}
+
 /// A row: its question, a plot for each unit, and the rest on request.
 fn section(text: &mut String, row: &Row) {
     let id = escaped(&row.id);
@@ -157,15 +164,13 @@ fn section(text: &mut String, row: &Row) {
         "<section id=\"{id}\">\n<h2><span class=\"id\">{id}</span> {}</h2>",
         escaped(&row.question)
     );
-    // Percentiles are curves, and have a plot of their own.
-    let kind = |figure: &Figure| (figure.unit, plot::percentile(&figure.at).is_some());
     let mut kinds = Vec::new();
     for kind in row.figures.iter().map(kind) {
         if !kinds.contains(&kind) {
             kinds.push(kind);
         }
     }
-    for one @ (unit, _) in kinds {
+    for one @ (unit, ..) in kinds {
         let figures: Vec<&Figure> =
             row.figures.iter().filter(|figure| kind(figure) == one).collect();
         let better = if unit.more_is_better() { "more is better" } else { "less is better" };

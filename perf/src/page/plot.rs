@@ -68,9 +68,11 @@ fn bars(figures: &[&Figure], top: f64) -> (Drawing, f64) {
                 end = end.max(x);
                 value = format!("{value}  (target {})", number(target));
             }
-            if figure.note.as_deref() == Some("generator-limited") {
-                value += "  or more";
-            }
+            value += match figure.note.as_deref() {
+                Some(Figure::GENERATOR_LIMITED) => "  or more",
+                Some(Figure::FLATTERED) => "  or less",
+                _ => "",
+            };
             drawing.text("", (end + 8.0, middle + 4.0), "start", &value);
             y += STEP;
         }

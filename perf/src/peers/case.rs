@@ -19,6 +19,8 @@ pub enum Work {
     Encap,
     /// The way back.
     Decap,
+    /// As `access`, and both ports are vhost-user, as for virtual machines.
+    Vhost,
 }
 
 impl Work {
@@ -31,7 +33,7 @@ impl Work {
     }
 
     pub(super) const fn vlans(self) -> u32 {
-        if matches!(self, Self::Access) { 1 } else { 100 }
+        if matches!(self, Self::Access | Self::Vhost) { 1 } else { 100 }
     }
 
     pub(super) const fn has_tunnel(self) -> bool {
@@ -59,6 +61,7 @@ impl fmt::Display for Case {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let work = match self.work {
             Work::Access => "1 VLAN",
+            Work::Vhost => "vhost-user, 1 VLAN",
             Work::Trunks => "100 VLANs",
             Work::Encap => "100 VLANs -> VXLAN",
             Work::Decap => "VXLAN -> 100 VLANs",

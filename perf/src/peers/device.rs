@@ -34,6 +34,8 @@ pub(super) enum Link {
     Memif,
     /// It makes two kernel interfaces and runs the generator beside them.
     Veth,
+    /// It offers two vhost-user sockets, of which the generator is the guest.
+    Vhost,
 }
 
 /// A device under test, as it describes itself.
@@ -84,6 +86,11 @@ impl Device {
         Ok(Self { program: program.to_owned(), ..device })
     }
 
+    /// How frames get to it for a work.
+    pub(super) fn link(&self, work: Work) -> Link {
+        if work == Work::Vhost { Link::Vhost } else { self.link }
+    }
+
     /// What runs it for a case, with its files and its log in `folder`.
     pub(super) fn command(&self, trial: &Trial, case: Case, folder: &Path) -> io::Result<Command> {
         let log = File::create(folder.join("device.log"))?;
@@ -114,6 +121,10 @@ pub(super) struct Running(Child);
 impl Running {
     pub(super) fn start(mut command: Command) -> io::Result<Self> {
         command.stdin(Stdio::piped()).spawn().map(Self)
+    }
+
+    pub(super) const fn process(&mut self) -> &mut Child {
+        &mut self.0
     }
 }
 

@@ -28,7 +28,7 @@ pub use self::trial::{Found, Load, Trial};
 pub const METHOD: &str = "Two processes joined by two memif links, no network card: the generator polls on one core, the device \
     on the other, and the devices take turns. Frames of 64 octets go both ways at once, between a trunk and an access port \
     (1 VLAN) or two trunks (100 VLANs), stations in random order. Each passes the device several times, by cables between \
-    its ports; a frame in a tunnel passes once, and so does one through the Linux bridge, which is reached by veth. Every \
+    its ports; it passes once in a tunnel, by vhost-user, and through the Linux bridge, which is reached by veth. Every \
     frame that comes back is verified. testpmd in io mode looks at no frame: it is what the drivers cost. Ratios are \
     between measurements of one round.";
 
@@ -55,6 +55,9 @@ pub enum PeersError {
         /// The end of what the device said.
         log: String,
     },
+    /// The gateway forwarded nothing, or something wrongly.
+    #[error("{}, {}: {} frames came back as they should, {} otherwise", .0.device, .0.case, .0.verified, .0.wrong)]
+    Wrong(Box<PeerPoint>),
     /// A file or process of the comparison itself.
     #[error("cannot run the comparison: {0}")]
     System(#[from] io::Error),
@@ -136,6 +139,13 @@ pub fn measure(
         }
     }
     Ok(turns.map(|(device, case)| point(&samples, device, case)).collect())
+}
+
+/// A peer may fail, and is then left out. The gateway may not.
+pub fn judge(points: &[PeerPoint]) -> Result<(), PeersError> {
+    let mut ours = points.iter().filter(|point| point.part == Part::Gateway);
+    let failed = ours.find(|point| point.verified == 0 || point.wrong > 0);
+    failed.map_or(Ok(()), |point| Err(PeersError::Wrong(Box::new(point.clone()))))
 }
 
 /// What the samples of one device say, each compared with its own round.

@@ -3,7 +3,7 @@
 use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
-use std::process::{Command, Stdio};
+use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
@@ -98,9 +98,13 @@ const ENDS: [&str; 2] = ["near", "far"];
 const WARM_UP: (f64, f64) = (0.3, 6.0);
 
 impl Trial {
-    /// How many times a frame passes. A host has no tunnel to itself, and the kernel one queue for all its cables.
+    /// How many times a frame passes. A host has no tunnel to itself, and cables are memif.
     pub(super) fn passes(&self, device: &Device, case: Case) -> u32 {
-        if case.work.has_tunnel() || device.link == Link::Veth { 1 } else { self.passes }
+        if case.work.has_tunnel() || device.link(case.work) != Link::Memif {
+            1
+        } else {
+            self.passes
+        }
     }
 
     /// Has the generator search the highest rates of the device, and measure latencies below them.
@@ -126,8 +130,13 @@ impl Trial {
         let mut generator = self.generator(folder, device, case);
         generator.args(options).arg("--result").arg(&result).stdout(Stdio::null());
         let mut program = device.command(self, case, folder)?;
-        match device.link {
+        match device.link(case.work) {
             Link::Memif => over_memif(generator, program, folder)?,
+            Link::Vhost => {
+                let mut running = Running::start(program)?;
+                wait_for_sockets(running.process(), folder)?;
+                generator.status()?;
+            }
             Link::Veth => {
                 program.arg(generator.get_program()).args(generator.get_args()).status()?;
             }
@@ -154,24 +163,27 @@ impl Trial {
     fn generator(&self, folder: &Path, device: &Device, case: Case) -> Command {
         let mut command = Command::new(&self.generator);
         for end in ENDS {
-            command.arg(match device.link {
-                Link::Memif => {
-                    format!("--interface={end}:kind=memif,socket={}", socket(folder, end).display())
-                }
-                Link::Veth => format!("--interface={end}:kind=af_packet"),
-            });
+            let socket = socket(folder, end);
+            let kind = match device.link(case.work) {
+                Link::Memif => format!("memif,socket={}", socket.display()),
+                Link::Vhost => format!("virtio-user,socket={}", socket.display()),
+                Link::Veth => "af_packet".to_owned(),
+            };
+            command.arg(format!("--interface={end}:kind={kind}"));
         }
         let passes = self.passes(device, case);
         // How frames are tagged at an end, and their length there: 64 octets with the frame check sequence, and the tag.
         let vids = format!("{}-{}", Work::FIRST_VID, Work::FIRST_VID + case.work.vlans() - 1);
         let near = (ENDS[0], vids.as_str(), 64);
         let far = match case.work {
-            Work::Access if passes % 2 == 1 && !device.keeps_tags => (ENDS[1], "untagged", 60),
-            Work::Access | Work::Trunks => (ENDS[1], vids.as_str(), 64),
+            Work::Access | Work::Vhost if passes % 2 == 1 && !device.keeps_tags => {
+                (ENDS[1], "untagged", 60)
+            }
+            Work::Access | Work::Vhost | Work::Trunks => (ENDS[1], vids.as_str(), 64),
             Work::Encap | Work::Decap => (ENDS[1], vids.as_str(), 60),
         };
         let ways = match case.work {
-            Work::Access | Work::Trunks => &[(near, far), (far, near)][..],
+            Work::Access | Work::Vhost | Work::Trunks => &[(near, far), (far, near)][..],
             Work::Encap => &[(near, far)],
             Work::Decap => &[(far, near)],
         };
@@ -200,16 +212,21 @@ fn socket(folder: &Path, end: &str) -> PathBuf {
     folder.join(format!("{end}.sock"))
 }
 
-/// Runs the generator to its end, and the device meanwhile.
-fn over_memif(mut generator: Command, device: Command, folder: &Path) -> io::Result<()> {
-    let mut generator = generator.spawn()?;
-    // A client that finds no socket gives up.
+/// A client that finds no socket gives up. If the server makes none, that is what the client will say.
+fn wait_for_sockets(server: &mut Child, folder: &Path) -> io::Result<()> {
     for _ in 0..LOOKS {
-        if ENDS.iter().all(|end| socket(folder, end).exists()) || generator.try_wait()?.is_some() {
+        if ENDS.iter().all(|end| socket(folder, end).exists()) || server.try_wait()?.is_some() {
             break;
         }
         thread::sleep(LOOK);
     }
+    Ok(())
+}
+
+/// Runs the generator to its end, and the device meanwhile.
+fn over_memif(mut generator: Command, device: Command, folder: &Path) -> io::Result<()> {
+    let mut generator = generator.spawn()?;
+    wait_for_sockets(&mut generator, folder)?;
     let running = Running::start(device);
     if running.is_err() {
         generator.kill()?;

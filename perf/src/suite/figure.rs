@@ -102,6 +102,11 @@ pub struct Beside {
 }
 
 impl Figure {
+    /// The note of a figure that would be greater with a faster generator.
+    pub const GENERATOR_LIMITED: &str = "generator-limited";
+    /// That of a ratio that would be less.
+    pub const FLATTERED: &str = "testpmd was generator-limited";
+
     /// A figure without anything else.
     pub fn new(
         series: impl Into<String>,

@@ -39,7 +39,9 @@ const fn targets(case: Case) -> [Option<f64>; 2] {
 pub(super) fn beside_peers(context: &Context<'_>) -> Figures {
     let mut macs = context.of(&[1, 100_000, 1000, 1_000_000], 2).to_vec();
     macs.sort_unstable();
-    compare(context, &Case::all(&[Work::Access, Work::Trunks], &macs))
+    let mut cases = Case::all(&[Work::Access, Work::Trunks], &macs);
+    cases.push(Case { work: Work::Vhost, macs: 1000 });
+    compare(context, &cases)
 }
 
 /// P3: beside peers if that can be done here, and in process.
@@ -59,20 +61,16 @@ fn compare(context: &Context<'_>, cases: &[Case]) -> Figures {
     let trial = trial(context, PASSES, as_float(context.size(2, 5, 15) as u64) / 10.0)?;
     let devices = Device::all(&context.plan.peers)?;
     let points = peers::measure(&trial, &devices, cases, context.size(1, 2, 5), context.progress)?;
-    let mut ours = points.iter().filter(|point| point.part == Part::Gateway);
-    match ours.find(|point| point.verified == 0 || point.wrong > 0) {
-        Some(PeerPoint { device, case, verified, wrong, .. }) => Err(Stop::Program(format!(
-            "{device}, {case}: {verified} frames came back as they should, {wrong} otherwise"
-        ))),
-        None => Ok(points.iter().flat_map(figures).collect()),
-    }
+    peers::judge(&points)?;
+    Ok(points.iter().flat_map(|point| figures(point, &points)).collect())
 }
 
-fn figures(point: &PeerPoint) -> Vec<Figure> {
+/// Those of one of `all`.
+fn figures(point: &PeerPoint, all: &[PeerPoint]) -> Vec<Figure> {
     let PeerPoint { device, case, .. } = point;
     let figure = |series: String, unit, summary: &Summary| Figure {
         is_foreign: point.part != Part::Gateway,
-        note: (point.generator_limited > 0).then(|| "generator-limited".to_owned()),
+        note: (point.generator_limited > 0).then(|| Figure::GENERATOR_LIMITED.to_owned()),
         ..Figure::new(series, case.to_string(), unit, summary.clone())
     };
     let rates = scaled(&Summary::of(point.rates.clone()), 1e-6);
@@ -86,10 +84,17 @@ fn figures(point: &PeerPoint) -> Vec<Figure> {
         ));
     }
     if point.part == Part::Gateway {
-        let ratios = [("testpmd io", &point.to_drivers), ("the best peer", &point.to_best_peer)];
-        for ((other, ratio), target) in ratios.into_iter().zip(targets(*case)) {
-            figures.push(figure(format!("{device} to {other}"), Unit::Times, ratio).aim(target));
-        }
+        let [to_drivers, to_peer] = targets(*case);
+        let ratio = figure(format!("{device} to testpmd io"), Unit::Times, &point.to_drivers)
+            .aim(to_drivers);
+        let flatters = all.iter().any(|other| {
+            (other.part, other.case) == (Part::Drivers, *case) && other.generator_limited > 0
+        });
+        figures.push(if flatters { ratio.note(Figure::FLATTERED) } else { ratio });
+        figures.push(
+            figure(format!("{device} to the best peer"), Unit::Times, &point.to_best_peer)
+                .aim(to_peer),
+        );
     }
     figures.retain(|figure| !figure.summary.samples.is_empty());
     figures
