@@ -9,7 +9,7 @@ from ..numbered import speak
 from ..tally import Place, Tally, Way
 from .pair import COMPUTE, DOWN, DOWN_ONE, GATEWAYS, UP, UP_ONE, VID, Pair
 from .redundancy_lease import play
-from .redundancy_ring import ACROSS, CUT_MS, KILLED_MS, SHARED, Tree, fails
+from .redundancy_ring import ACROSS, CUT_MS, KILLED_MS, Tree, fails
 
 SILENT = 200  # a station that says one word and then listens
 UP_SILENT = "overlay to a silent station"
@@ -96,5 +96,5 @@ def _joined(report, joined):
 
 def _judge(report, what, fault):
     report.check(f"{what}: no frame twice", fault.once, fault)
-    report.check(f"{what}: the longest gap is {fault.gap_ms:.0f} ms, of {KILLED_MS * SHARED}",
-                 not fault.trouble and fault.gap_ms <= KILLED_MS * SHARED, fault)
+    report.check(f"{what}: the longest gap is {fault.gap_ms:.0f} ms, of {KILLED_MS}",
+                 not fault.trouble and fault.gap_ms <= KILLED_MS, fault)

@@ -4,6 +4,7 @@ vSwitch with RSTP, and then the kernel's with the protocol from before it.
 """
 
 import json
+import os
 import types
 
 from ..foreign import OpenVswitch
@@ -16,9 +17,10 @@ SWITCHES = ("sw1", "sw2")
 GATEWAYS = ("gw-a", "gw-b")
 PORTS = ("direct", *GATEWAYS)
 ACROSS, BACK = "sw1 to sw2", "sw2 to sw1"
-CUT_MS, KILLED_MS = 150, 300  # the longest gaps, on a machine that does nothing else
-CLASSIC_MS = 600  # of the older protocol, which waits two delays of 2 s
-SHARED = 10  # times that for one that does
+# The longest gaps. `./scripts/soak ring` has the machine for itself; the tests, which may share it, allow ten times as much.
+_SLACK = int(os.environ.get("SLUICE_LAB_SLACK", "10"))
+CUT_MS, KILLED_MS = 150 * _SLACK, 300 * _SLACK
+CLASSIC_MS = 6000  # of the older protocol, which waits two delays of 2 s
 
 
 def site(name):
@@ -148,8 +150,7 @@ def _ring(report, kind, cut_ms, killed_ms):
         report.check("of three ways the tree leaves one: two ports are alternates", ring.wait_alternates(2),
                      ring.states())
         fails(report, streams, "the direct cable is cut", cut_ms, ring.cut)
-        report.check("one gateway carries all now", wait_until(lambda: len(ring.ways()) == 1, 30, 0.1),
-                     ring.states())
+        report.check("one gateway carries all now, and one port is an alternate", ring.wait_alternates(1), ring.states())
         way = ring.ways()[0]
         fails(report, streams, f"{way}, which carries all, is killed", killed_ms, ring.gateways[way].kill)
         streams.stop()
@@ -162,5 +163,5 @@ def fails(report, streams, what, limit, cause):
     last = streams.settled()
     for way in streams.ways:
         outcome = streams.outcome(way, first, last)
-        report.check(f"{what}, {way}: {outcome}, of {limit * SHARED}",
-                     passes and outcome.once and outcome.gap_ms <= limit * SHARED, outcome)
+        report.check(f"{what}, {way}: {outcome}, of {limit}",
+                     passes and outcome.once and outcome.gap_ms <= limit, outcome)
