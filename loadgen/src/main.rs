@@ -134,7 +134,10 @@ fn run(cli: &Cli, report: &mut Report) -> Result<(), Failure> {
     })?;
     report.ending = ending(&stop);
     let figures = Figures::new(&streams, &outcome, report.ceiling);
-    if !cli.ndjson {
+    if cli.ndjson {
+        let Figures { seconds, total, corrupt, .. } = figures;
+        print_line(&Progress { seconds, total, corrupt });
+    } else {
         let _ = writeln!(io::stdout(), "{figures}");
     }
     report.figures = Some(figures);

@@ -129,13 +129,17 @@ impl fmt::Display for Figures {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Tally { sent, received, duplicates, reordered, wrong_vlan, wrong_port, .. } =
             self.total;
+        let steady = if self.steady_rate == 0.0 && received > 0 {
+            "never".to_owned()
+        } else {
+            format!("{:.3}", self.steady_rate / 1e6)
+        };
         write!(
             f,
-            "{:.3} million frames/s ({:.3} undisturbed) for {:.1} s: {sent} sent, {received} received, {} lost, \
+            "{:.3} million frames/s ({steady} undisturbed) for {:.1} s: {sent} sent, {received} received, {} lost, \
              {duplicates} duplicates, {reordered} reordered, {wrong_vlan} in a wrong VLAN, \
              {wrong_port} at a wrong interface, {} corrupt",
             self.rate / 1e6,
-            self.steady_rate / 1e6,
             self.seconds,
             self.lost,
             self.corrupt,
