@@ -101,10 +101,13 @@ class Pair:
 
     def __exit__(self, kind, error, trace):
         if error is not None and not isinstance(error, SystemExit):
-            for name, gateway in self.gateways.items():
-                if gateway.daemon:
-                    self.report.block(f"{name}: the end of its log\n{gateway.log(8)}")
+            self.show_logs(8)
         self.lab.close()
+
+    def show_logs(self, lines):
+        for name, gateway in self.gateways.items():
+            if gateway.daemon:
+                self.report.block(f"{name}: the end of its log\n{gateway.log(lines)}")
 
     # The cluster.
 

@@ -15,6 +15,7 @@ from .pair import DOWN_ONE, GATEWAYS, UP_ONE, VID, Pair, site
 from .redundancy_lease import SPARED, judge, lead, play, steady, summarize
 
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "1"))
+_EXPLAIN_MS = 1000  # a loss that is rare and hard to bring about again: the logs are printed
 
 
 class Bond(Pair):
@@ -126,6 +127,8 @@ def run(report):
                 for name in GATEWAYS:
                     fault = play(bond, lambda cause=cause, name=name: cause(name))
                     judge(report, f"{name}: {what}", fault)
+                    if fault.lost_ms > _EXPLAIN_MS:
+                        bond.show_logs(40)
                     faults.setdefault(what, []).append(fault)
                     if cause in (bond.stop, bond.drain):
                         lost = sum(outcome.lost for outcome in fault.during.values())
