@@ -71,9 +71,11 @@ fn every_frame_crosses_a_memif_link_and_is_verified() {
     // A link carries what a bridge must not.
     assert_eq!(down["malformed_received"], down["malformed_sent"], "{result}");
 
-    let line = String::from_utf8(output.stdout).unwrap();
-    let line: Value = serde_json::from_str(line.lines().next().unwrap()).unwrap();
-    assert!(line["received"].as_u64().unwrap() > 0, "{line}");
+    let text = String::from_utf8(output.stdout).unwrap();
+    let received = |line| count(&serde_json::from_str(line).unwrap(), "received");
+    let received: Vec<u64> = text.lines().map(received).collect();
+    assert!(received[0] > 0, "{text}");
+    assert_eq!(received.last(), Some(&count(&result["total"], "received")), "{text}");
 }
 
 #[test]
