@@ -52,8 +52,8 @@ pub(super) struct Claimant {
     unusable: BTreeSet<Name>,
     /// Hosts that cannot forward under the epoch before the applied one any more.
     cleared: BTreeSet<NodeId>,
-    /// When a majority of the guards of that epoch was first known to echo nobody who claims it.
-    closed_at: Option<Duration>,
+    /// When a majority of the guards of that epoch was first known not to echo a host for it any more.
+    unvouched: BTreeMap<NodeId, Duration>,
 }
 
 impl Claimant {
@@ -75,7 +75,7 @@ impl Claimant {
             fenced: BTreeSet::new(),
             unusable: BTreeSet::new(),
             cleared: BTreeSet::new(),
-            closed_at: None,
+            unvouched: BTreeMap::new(),
         }
     }
 
@@ -101,7 +101,7 @@ impl Claimant {
         self.given_up.clear();
         self.fenced.clear();
         self.cleared.clear();
-        self.closed_at = None;
+        self.unvouched.clear();
     }
 
     /// The segments that no working trunk of this host leads to.
@@ -179,37 +179,73 @@ impl Claimant {
     }
 
     /// What time alone ends, and what cannot be used: given up for good (rule L3).
-    pub(super) fn give_up(&mut self, now: Duration) {
+    ///
+    /// Giving up is what lets a backup replace a host that the guards hear and that does not hear them. Where no
+    /// backup waits for it, it would only turn a guard's late answer into an outage until the next term, so the
+    /// lease is given time to come back. That is as safe as the first one: a guard that has condemned echoes no more.
+    pub(super) fn give_up(&mut self, now: Duration, evidence: Evidence<'_>) {
         let Some(rights) = self.applied.clone() else { return };
         let is_held = self.held_until().is_some_and(|end| now < end);
         self.has_held |= is_held;
-        let is_late = now >= self.applied_at + self.timing.patience;
-        if !is_held && (self.has_held || is_late) && now >= self.excused {
-            self.released = true;
+        if !is_held && !self.released && now >= self.excused {
+            self.released =
+                now >= self.patience_end() || self.has_held && self.has_backup(evidence, &rights);
         }
         self.given_up.extend(self.places(rights.term()));
+    }
+
+    /// Until when it waits for a lease of the applied epoch: the first one, or the next.
+    fn patience_end(&self) -> Duration {
+        self.held_until().unwrap_or_default().max(self.applied_at) + self.timing.patience
+    }
+
+    /// Whether another host could take over from this one without a new term.
+    fn has_backup(&self, evidence: Evidence<'_>, rights: &Rights) -> bool {
+        let own = rights.gates().iter().filter(|gate| gate.line.designated == self.me);
+        own.filter_map(|gate| gate.line.backup)
+            .any(|host| host != self.me && !self.is_condemned(evidence, rights.term(), host))
     }
 
     /// When, after `now`, time alone changes something.
     pub(super) fn due(&self, now: Duration) -> Option<Duration> {
         let lapse = self.held_until().filter(|_| !self.released);
-        let patience = self.applied.as_ref().map(|_| self.applied_at + self.timing.patience);
         let skew = self.since.iter().flatten().map(|since| *since + self.timing.skew);
-        let closed = self.closed_at.map(|at| at + self.timing.guard);
-        let excuse = [self.excused];
-        skew.chain(closed).chain(lapse).chain(patience).chain(excuse).filter(|at| *at > now).min()
+        let cleared = self.unvouched.values().map(|since| *since + self.timing.guard);
+        let waits = [self.patience_end(), self.excused];
+        skew.chain(cleared).chain(lapse).chain(waits).filter(|at| *at > now).min()
     }
 
     /// Whether a majority of guards condemned a member in a term.
     pub(super) fn is_condemned(&self, evidence: Evidence<'_>, term: &Term, member: NodeId) -> bool {
-        let verdict = Verdict { member, epoch: term.epoch };
+        term.guards.has_majority(|guard| self.has_condemned(evidence, guard, term, member))
+    }
+
+    fn has_condemned(
+        &self,
+        evidence: Evidence<'_>,
+        guard: NodeId,
+        term: &Term,
+        member: NodeId,
+    ) -> bool {
+        if guard == self.me {
+            let verdict = Verdict { member, epoch: term.epoch };
+            term.admits(self.me, self.incarnation) && evidence.guard.condemned().contains(&verdict)
+        } else {
+            evidence.peers.has_condemned(guard, term, member)
+        }
+    }
+
+    /// Whether a member's lease of a term cannot be extended any more: a majority of its guards has condemned the
+    /// member or left the term, each one either. A guard that has restarted can only do the second, and the others
+    /// do that only after [`Timing::grace`].
+    fn is_unvouched(&self, evidence: Evidence<'_>, term: &Term, member: NodeId) -> bool {
         term.guards.has_majority(|guard| {
-            if guard == self.me {
-                let is_mine = term.admits(self.me, self.incarnation);
-                is_mine && evidence.guard.condemned().contains(&verdict)
+            let floor = if guard == self.me {
+                Some(evidence.guard.floor())
             } else {
-                evidence.peers.has_condemned(guard, term, member)
-            }
+                evidence.peers.get(guard).map(|peer| peer.floor)
+            };
+            floor > Some(term.epoch) || self.has_condemned(evidence, guard, term, member)
         })
     }
 
@@ -240,20 +276,14 @@ impl Claimant {
         let Some(rights) = self.applied.clone() else { return };
         let Some(old) = rights.previous() else { return };
         let epoch = rights.epoch();
-        let is_closed = old.guards.has_majority(|guard| {
-            if guard == self.me {
-                evidence.guard.floor() >= epoch
-            } else {
-                evidence.peers.get(guard).is_some_and(|peer| peer.floor >= epoch)
-            }
-        });
-        if is_closed {
-            self.closed_at.get_or_insert(now);
-        }
-        let is_over = self.closed_at.is_some_and(|at| now >= at + self.timing.guard);
         let holders = old.segments.values().flat_map(Table::lines);
         let holders: BTreeSet<NodeId> = holders.flat_map(|line| line.holders()).collect();
         for host in holders.difference(&self.cleared.clone()).copied() {
+            if self.is_unvouched(evidence, old, host) {
+                self.unvouched.entry(host).or_insert(now);
+            }
+            let is_over =
+                self.unvouched.get(&host).is_some_and(|since| now >= *since + self.timing.guard);
             let said_so = evidence.peers.get(host).is_some_and(|peer| {
                 let run = old.members.get(&host);
                 let is_restarted = run.is_none_or(|run| peer.incarnation > *run);

@@ -125,7 +125,7 @@ impl Node {
         }
         self.last_run = Some(now);
         // Before anything that could look like an extension: what is over is over.
-        self.claimant.give_up(now);
+        self.claimant.give_up(now, Evidence { guard: &self.guard, peers: &self.peers });
         let answers = self.take(now, event);
         self.guard.tick(now);
         self.note_hearing(now);
@@ -137,7 +137,7 @@ impl Node {
         let evidence = Evidence { guard: &self.guard, peers: &self.peers };
         self.claimant.fence(evidence);
         self.claimant.clear(now, evidence);
-        self.claimant.give_up(now);
+        self.claimant.give_up(now, evidence);
         let mut actions = self.gates(now);
         let said = self.say(now, pulses);
         actions.extend(said.into_iter().chain(answers).map(|(to, flags, echo)| {

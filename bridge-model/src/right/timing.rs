@@ -31,7 +31,8 @@ pub struct Timing {
     pub gone: Duration,
     /// How long a member has to be heard without a break before it is given a part: 1 s.
     pub steady: Duration,
-    /// How long a claimant waits for its first lease of an epoch before it gives up its part: 200 ms.
+    /// How long a claimant waits for its first lease of an epoch before it gives up its part, and for another one
+    /// where no backup could take over: 200 ms.
     pub patience: Duration,
 }
 

@@ -1,6 +1,7 @@
 //! What happens to the network and its members, in classes.
 
 use std::collections::BTreeSet;
+use std::ops::Range;
 
 use crate::world::{MS, Random};
 
@@ -29,10 +30,14 @@ pub(crate) enum Fault {
     RestartForwarder,
     RestartWitness,
     Mixture,
+    /// The forwarder is cut off while a guard has forgotten it: no majority can condemn it.
+    IsolateAndRestart,
+    /// The last guard that a lease depends on answers late.
+    IsolateAndPause,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 17] = [
+    pub(crate) const ALL: [Self; 19] = [
         Self::None,
         Self::CrashForwarder,
         Self::CrashBackup,
@@ -50,6 +55,8 @@ impl Fault {
         Self::RestartForwarder,
         Self::RestartWitness,
         Self::Mixture,
+        Self::IsolateAndRestart,
+        Self::IsolateAndPause,
     ];
 
     /// Whether another host has to take over, and fast.
@@ -76,8 +83,8 @@ pub(crate) struct Plan {
     pub(crate) cut: BTreeSet<(u64, u64)>,
     /// Who stops, and when it starts again.
     pub(crate) crash: Option<(u64, Option<u64>)>,
-    /// Who does not run, and until when.
-    pub(crate) pause: Option<(u64, u64)>,
+    /// Who does not run, and when.
+    pub(crate) pause: Option<(u64, Range<u64>)>,
     /// Packets lost, of 1000, until [`Self::loss`] falls to what every network has.
     loss: u64,
     /// When too few members are left to guard. From then on member 1 is to forward everything, for good.
@@ -92,7 +99,9 @@ impl Plan {
             Fault::LinkBetweenGateways => both(1, 2).into(),
             Fault::OneWayToForwarder => [(2, 1)].into(),
             Fault::OneWayToBackup => [(1, 2)].into(),
-            Fault::IsolateForwarder => [both(1, 2), both(1, 3)].concat().into_iter().collect(),
+            Fault::IsolateForwarder | Fault::IsolateAndRestart | Fault::IsolateAndPause => {
+                [both(1, 2), both(1, 3)].concat().into_iter().collect()
+            }
             Fault::IsolateBackup => [both(2, 1), both(2, 3)].concat().into_iter().collect(),
             Fault::DeafForwarder => [(2, 1), (3, 1)].into(),
             Fault::MuteForwarder => [(1, 2), (1, 3)].into(),
@@ -111,15 +120,20 @@ impl Plan {
             Fault::CrashWitness => Some((3, None)),
             Fault::RestartForwarder => Some((1, Some(back))),
             Fault::RestartWitness => Some((3, Some(back))),
+            Fault::IsolateAndRestart => Some((random.between(2, 4), Some(back))),
             Fault::Mixture if random.below(4) == 0 => Some((random.between(1, 4), Some(back))),
             _ => None,
         };
         let resume = begin + random.between(5 * MS, 120 * MS);
         let pause = match fault {
-            Fault::PauseForwarder => Some((1, resume)),
-            Fault::PauseBackup => Some((2, resume)),
-            Fault::PauseWitness => Some((3, resume)),
-            Fault::Mixture if random.below(4) == 0 => Some((random.between(1, 4), resume)),
+            Fault::PauseForwarder => Some((1, begin..resume)),
+            Fault::PauseBackup => Some((2, begin..resume)),
+            Fault::PauseWitness => Some((3, begin..resume)),
+            Fault::IsolateAndPause => {
+                let later = random.below(100 * MS);
+                Some((3, begin + later..resume + later))
+            }
+            Fault::Mixture if random.below(4) == 0 => Some((random.between(1, 4), begin..resume)),
             _ => None,
         };
         let loss = match fault {

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bridge_model::replicated::NodeId;
 use bridge_model::right::{
-    Action, Epoch, Event, Flags, GateId, GuardSet, Incarnation, InvalidGuards, Node, Pulse,
-    Readiness, Rights, Term, Timing,
+    Action, Echo, Epoch, Event, Flags, GateId, GuardSet, Incarnation, InvalidGuards, Node, Pulse,
+    Readiness, Rights, Term, Timing, Verdict,
 };
 
 use crate::world::{first_term, line, segment, vid};
@@ -80,6 +80,24 @@ impl Member {
         }
     }
 
+    /// The witness answers its newest pulse, and has condemned member 1 in the first epoch or not.
+    fn hear_witness(&mut self, condemns: bool) {
+        let stamp = self.sent.iter().rfind(|sent| sent.flags.asks).unwrap().stamp;
+        let epoch = self.node.claimed();
+        let mut answer = self.pulse(3);
+        answer.echo = Some(Echo { stamp, low: epoch, high: epoch });
+        answer.verdicts.extend(condemns.then_some(Verdict { member: NodeId(1), epoch: Epoch(1) }));
+        self.event(Event::Received(vec![answer]));
+    }
+
+    /// Runs for so many pulses with nobody but the witness.
+    fn run_with_witness(&mut self, pulses: u32, condemns: bool) {
+        for _ in 0..pulses {
+            self.wait(Timing::STANDARD.pulse);
+            self.hear_witness(condemns);
+        }
+    }
+
     /// Whether the last event made it answer with an echo.
     fn echoes(&mut self, pulse: Pulse) -> bool {
         self.sent.clear();
@@ -122,8 +140,7 @@ fn l1_without_a_second_guard_there_is_no_lease_and_with_one_it_ends_20_ms_after_
     let asked = member.sent.iter().rfind(|sent| sent.to == NodeId(2)).unwrap().clone();
     member.now += 3 * MS;
     let mut answer = member.pulse(2);
-    answer.echo =
-        Some(bridge_model::right::Echo { stamp: asked.stamp, low: Epoch(1), high: Epoch(1) });
+    answer.echo = Some(Echo { stamp: asked.stamp, low: Epoch(1), high: Epoch(1) });
     let gates = member.event(Event::Received(vec![answer]));
     let end = asked.stamp + 20 * MS;
     assert_eq!(member.node.lease(), Some(end));
@@ -135,6 +152,40 @@ fn l1_without_a_second_guard_there_is_no_lease_and_with_one_it_ends_20_ms_after_
     member.wait(20 * MS);
     assert_eq!(member.node.lease(), None);
     assert!(member.sent.iter().any(|sent| sent.flags.released));
+}
+
+#[test]
+fn l3_a_lease_that_no_backup_waits_for_comes_back_when_a_guard_was_only_late() {
+    for (backup_is_dead, late, comes_back) in
+        [(true, 100, true), (false, 100, false), (true, 300, false)]
+    {
+        let mut member = Member::new(2, 1);
+        member.run_with_witness(10, backup_is_dead);
+        assert!(member.node.lease() > Some(member.now));
+        member.wait(late * MS);
+        assert!(member.node.lease() < Some(member.now));
+        member.hear_witness(backup_is_dead);
+        assert_eq!(
+            member.node.lease() > Some(member.now),
+            comes_back,
+            "{backup_is_dead}, {late} ms"
+        );
+    }
+}
+
+#[test]
+fn a_host_that_died_while_another_guard_restarted_is_not_waited_for_longer_than_its_lease() {
+    for condemns in [true, false] {
+        let mut member = Member::new(2, 2);
+        let mut term = first_term(2);
+        term.members.insert(NodeId(2), Incarnation(2));
+        member.event(Event::Committed(Arc::new(Rights::new(term, Some(first_term(1))))));
+        member.event(Event::Applied(Epoch(2)));
+        member.run_with_witness(5, condemns);
+        assert!(!member.node.is_settled(), "what its last run echoed may still count");
+        member.run_with_witness(1, condemns);
+        assert_eq!(member.node.is_settled(), condemns);
+    }
 }
 
 #[test]

@@ -235,13 +235,13 @@ impl World {
             if entry.at > end {
                 break;
             }
-            let paused = self.plan.pause.filter(|(member, until)| {
-                *member == entry.member && (self.plan.begin..*until).contains(&entry.at)
-            });
+            let paused = self.plan.pause.clone();
+            let paused =
+                paused.filter(|(who, when)| *who == entry.member && when.contains(&entry.at));
             // Workers run on, and see the gates as they were left.
             let is_worker = matches!(entry.what, Happening::Switches(..));
             match paused.filter(|_| !is_worker) {
-                Some((_, until)) => self.push(until, entry.member, entry.run, entry.what),
+                Some((_, when)) => self.push(when.end, entry.member, entry.run, entry.what),
                 None => self.happen(entry),
             }
         }
