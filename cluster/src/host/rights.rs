@@ -10,6 +10,7 @@ use std::time::Duration;
 use bridge_model::replicated::{Action, Drain, Members, NodeId, Replicated};
 use bridge_model::right::{Epoch, Incarnation, PeerView, Rights, Term};
 use bridge_model::topology::Topology;
+use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::settle::author;
@@ -36,6 +37,9 @@ pub(super) async fn run(shared: Arc<Shared>, node: Node, me: Identity, leases: L
     let mut look = interval(LOOK);
     look.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let mut wanted_since: Option<Instant> = None;
+    // Beside this loop: a leader that has died may not answer for seconds, and that is when failures have to be told.
+    let mut proposal = JoinSet::new();
+    let mut asked: Option<(NodeId, Epoch)> = None;
     loop {
         let failure = async {
             match &failures {
@@ -46,6 +50,11 @@ pub(super) async fn run(shared: Arc<Shared>, node: Node, me: Identity, leases: L
         tokio::select! {
             _ = look.tick() => {}
             () = failure => {}
+            // A term that was refused is not proposed again before the next look.
+            Some(_) = proposal.join_next() => {
+                asked = None;
+                continue;
+            }
             // Who hears no guards is told of failures.
             Ok(()) = heard.changed(), if !feeder.known.has_begun => {}
         }
@@ -63,16 +72,22 @@ pub(super) async fn run(shared: Arc<Shared>, node: Node, me: Identity, leases: L
         let is_due =
             wanted_since.get_or_insert_with(Instant::now).elapsed() >= feeder.turn(&overview);
         // Without a leader there is nobody to ask.
-        if !is_due || node.status().leader.is_none() {
+        let question = node.status().leader.map(|leader| (leader, term.epoch));
+        if !is_due || question.is_none() || question == asked {
             continue;
         }
-        wanted_since = None;
-        let epoch = term.epoch;
-        let action = Action::Grant(Box::new(term));
-        match node.propose(action, author(&feeder.shared), None).await {
-            Ok(_) => tracing::info!(%epoch, "another term of the right to forward is in force"),
-            Err(error) => tracing::debug!(%epoch, %error, "the term was not taken"),
-        }
+        (wanted_since, asked) = (None, question);
+        // The answer of another leader, or about another epoch, is not waited for: the log takes each epoch once.
+        proposal = JoinSet::new();
+        proposal.spawn(propose(Arc::clone(&feeder.shared), node.clone(), term));
+    }
+}
+
+async fn propose(shared: Arc<Shared>, node: Node, term: Term) {
+    let epoch = term.epoch;
+    match node.propose(Action::Grant(Box::new(term)), author(&shared), None).await {
+        Ok(_) => tracing::info!(%epoch, "another term of the right to forward is in force"),
+        Err(error) => tracing::debug!(%epoch, %error, "the term was not taken"),
     }
 }
 
