@@ -4,7 +4,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use bridge_model::replicated::{ClusterId, MemberRole, Members, NodeId, Replicated, Waiting, Way};
-use bridge_model::right::{Epoch, PeerView, Rights};
+use bridge_model::right::{Epoch, Incarnation, PeerView, Rights};
 use bridge_model::topology::{GatewayBridge, VlanSet};
 use bridge_model::types::{Name, Revision};
 
@@ -33,8 +33,8 @@ struct Seen {
     members: Members,
     drained: Vec<NodeId>,
     epoch: Option<Epoch>,
-    /// Who is there, and the segments that they have no trunk for.
-    view: Vec<(NodeId, bool, BTreeSet<u16>)>,
+    /// Who is there in which run, and the segments that they have no trunk for.
+    view: Vec<(NodeId, Option<Incarnation>, BTreeSet<u16>)>,
     missing: Missing,
 }
 
@@ -50,8 +50,9 @@ pub struct Missing {
 impl Weakness {
     /// As [`of`].
     pub fn look(&mut self, state: &Replicated, view: &View, missing: &Missing) -> Found {
-        let of_member =
-            |(id, seen): (&NodeId, &PeerView)| (*id, seen.is_alive, seen.unusable.clone());
+        let of_member = |(id, seen): (&NodeId, &PeerView)| {
+            (*id, seen.is_alive.then_some(seen.incarnation), seen.unusable.clone())
+        };
         let seen = Seen {
             revision: (state.cluster, state.revision),
             members: state.members.clone(),
@@ -141,8 +142,12 @@ fn only(ways: &BTreeSet<Way>) -> String {
 
 /// So few guards answer that nobody could take over if one more failed.
 fn too_few_guards(state: &Replicated, view: &View) -> Option<String> {
-    let guards = &state.rights.as_deref()?.term().guards;
-    let is_alive = |guard: &NodeId| view.get(guard).is_some_and(|seen| seen.is_alive);
+    let term = state.rights.as_deref()?.term();
+    let guards = &term.guards;
+    // One that has restarted is heard, and guards nothing before a term names its run.
+    let is_alive = |guard: &NodeId| {
+        view.get(guard).is_some_and(|seen| seen.is_alive && term.admits(*guard, seen.incarnation))
+    };
     let alive: Vec<NodeId> = guards.iter().filter(is_alive).collect();
     let count = guards.iter().count();
     // From a member that sees nobody, such as a host without the key of the pulses, nothing follows.
@@ -160,7 +165,7 @@ mod tests {
     use std::time::Duration;
 
     use bridge_model::replicated::{Drain, Member, WallTime};
-    use bridge_model::right::{Flags, GuardSet, Incarnation, Term};
+    use bridge_model::right::{Flags, GuardSet, Term};
     use bridge_model::site;
 
     use super::*;
@@ -189,7 +194,8 @@ vlanLinks:
             incarnation: id,
         };
         let guards = GuardSet::new([1, 2, 3].map(NodeId)).unwrap();
-        let term = Term { epoch: Epoch(1), guards, ..Term::default() };
+        let members = guards.iter().map(|guard| (guard, Incarnation(1))).collect();
+        let term = Term { epoch: Epoch(1), guards, members, ..Term::default() };
         Replicated {
             topology: Arc::new(site::parse("site.yaml", SITE).unwrap()),
             members: Members::new((1..).zip(roles).map(member), []),
@@ -235,6 +241,18 @@ vlanLinks:
             "VLANs 10,20 stop if host gw-1 or its trunk t1 fails",
             "a drained host is no second way"
         );
+    }
+
+    #[test]
+    fn a_guard_that_has_restarted_counts_from_the_term_that_names_its_run() {
+        let mut restarted = view(&[1, 2, 3]);
+        restarted.get_mut(&NodeId(3)).unwrap().incarnation = Incarnation(2);
+        let mut weakness = Weakness::default();
+        let mut warns = |view: &View| {
+            weakness.look(&state(), view, &Missing::default()).weak[0].1.contains("2 of 3 guards")
+        };
+        assert!(!warns(&view(&[1, 2, 3])));
+        assert!(warns(&restarted));
     }
 
     #[test]

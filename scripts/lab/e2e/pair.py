@@ -157,6 +157,10 @@ class Pair:
             return self.streams.wait_flow(REARMED_SECONDS, 60, self.streams.mark())
         return True
 
+    def is_redundant(self):
+        """No gateway knows of a single failure that would stop the VLAN."""
+        return not any(reason == "SINGLE_FAILURE" for name in GATEWAYS for reason, _ in self.gateways[name].reasons())
+
     # The streams.
 
     def control(self):

@@ -127,8 +127,12 @@ def run(report):
                 for name in GATEWAYS:
                     fault = play(bond, lambda cause=cause, name=name: cause(name))
                     judge(report, f"{name}: {what}", fault)
-                    if fault.lost_ms > _EXPLAIN_MS:
+                    rearmed = bond.is_redundant()
+                    if fault.lost_ms > _EXPLAIN_MS or not rearmed:
                         bond.show_logs(40)
+                    if not rearmed:
+                        report.check(f"{name}: {what}: either gateway may fail again, but only after a wait",
+                                     wait_until(bond.is_redundant, 30, 0.1))
                     faults.setdefault(what, []).append(fault)
                     if cause in (bond.stop, bond.drain):
                         lost = sum(outcome.lost for outcome in fault.during.values())
