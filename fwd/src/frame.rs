@@ -78,10 +78,7 @@ pub trait Io {
 
     /// The time in ticks, which was `before` when the worker was last told. Asked before each transmission that needs
     /// a lease: the device before may have taken long, and the system stops a process where it calls a driver.
-    #[inline]
-    fn now(&self, before: u64) -> u64 {
-        before
-    }
+    fn now(&self, before: u64) -> u64;
 
     /// A deep copy with headroom of its own; `None` if there is no free buffer.
     fn copy(&mut self, frame: &Self::Frame) -> Option<Self::Frame>;

@@ -48,7 +48,7 @@ struct Cli {
     /// How long to wait for the links to come up.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     wait: Duration,
-    /// The CPU to poll on; `auto` chooses one.
+    /// The CPU to poll on; `auto` chooses one, and does not know which the device under test has.
     #[arg(long, default_value = "auto")]
     cpu: String,
     /// Queue pairs of each memif server: as many as its peer brings. Open vSwitch brings one for each of

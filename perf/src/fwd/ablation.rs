@@ -74,6 +74,10 @@ impl<const AHEAD: usize> Io for Meter<AHEAD> {
         }
     }
 
+    fn now(&self, before: u64) -> u64 {
+        before
+    }
+
     fn copy(&mut self, frame: &PoolFrame) -> Option<PoolFrame> {
         self.sink.copy(frame)
     }

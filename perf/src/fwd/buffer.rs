@@ -142,6 +142,10 @@ pub(super) struct Sink {
 impl Io for Sink {
     type Frame = PoolFrame;
 
+    fn now(&self, before: u64) -> u64 {
+        before
+    }
+
     fn copy(&mut self, _: &PoolFrame) -> Option<PoolFrame> {
         self.copies += 1;
         None

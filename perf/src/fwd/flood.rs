@@ -142,6 +142,10 @@ impl Devices {
 impl Io for Devices {
     type Frame = PoolFrame;
 
+    fn now(&self, before: u64) -> u64 {
+        before
+    }
+
     #[inline]
     fn copy(&mut self, frame: &PoolFrame) -> Option<PoolFrame> {
         let mut copy = self.free.pop()?;

@@ -111,7 +111,7 @@ fn head(result: &RunResult) -> String {
     };
     let load: f64 = result.manifest.load.parse().unwrap_or_default();
     let busy = (load > 1.0).then(|| {
-        format!("Other work was running when this began (load {load}): rates are lower than they could be.")
+        format!("The load was {load} in the minute before this began. Unless that was the build, other work has lowered the rates.")
     });
     for warning in warning.map(str::to_owned).into_iter().chain(busy) {
         let _ = writeln!(text, "<p class=\"warning\">{warning}</p>");

@@ -56,7 +56,11 @@ pub enum PeersError {
         log: String,
     },
     /// The gateway forwarded nothing, or something wrongly.
-    #[error("{}, {}: {} frames came back as they should, {} otherwise", .0.device, .0.case, .0.verified, .0.wrong)]
+    #[error(
+        "{}, {}: {} frames came back as they should, {} otherwise; if `./scripts/demo --check` passes on this \
+         host, report this as a bug",
+        .0.device, .0.case, .0.verified, .0.wrong
+    )]
     Wrong(Box<PeerPoint>),
     /// A file or process of the comparison itself.
     #[error("cannot run the comparison: {0}")]

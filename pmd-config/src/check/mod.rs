@@ -86,7 +86,7 @@ pub struct NotReady {
 
 impl fmt::Display for NotReady {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str("this host does not fit the node file:")?;
+        f.write_str("this host does not fit the configuration:")?;
         for problem in &self.problems {
             write!(f, "\n{problem}")?;
         }

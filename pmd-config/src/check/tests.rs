@@ -72,7 +72,9 @@ fn a_report_ends_with_the_count_and_every_other_line_is_a_finding() {
     assert_eq!(lines.last(), Some(&"1 problem, 0 warnings"));
     assert_eq!((report.problems(), report.plan().is_none()), (1, true));
     let refusal = report.into_plan().unwrap_err().to_string();
-    assert!(refusal.starts_with("this host does not fit the node file:\n FAIL  interface eth1"));
+    assert!(
+        refusal.starts_with("this host does not fit the configuration:\n FAIL  interface eth1")
+    );
 }
 
 #[test]
