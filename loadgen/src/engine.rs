@@ -171,10 +171,12 @@ impl Engine {
         let received_meanwhile = sink.received();
         self.settle(&mut sink, start);
         let quantiles = sink.latencies().map(Latency::quantiles);
+        // After a pause, paced streams catch up: those milliseconds are the best, and say nothing.
+        let offered: f64 = streams.iter().map(|stream| stream.rate.unwrap_or(f64::INFINITY)).sum();
         Ok(Outcome {
             sent_for: self.to_duration(sent_for),
             received_meanwhile,
-            steady_rate: steady.per_second(),
+            steady_rate: steady.per_second().min(offered),
             device_full: ratio(offers.full, offers.all),
             streams: tallies(&sink, &sources, sent_for.min(end)).zip(quantiles).collect(),
             latency: Curve::of(sink.latencies()),

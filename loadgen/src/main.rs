@@ -1,5 +1,6 @@
 //! `sluice-loadgen`: sends, receives, verifies, reports.
 
+use std::fmt;
 use std::fs;
 use std::io::{self, Write as _};
 use std::path::PathBuf;
@@ -12,7 +13,6 @@ use clap::Parser;
 use loadgen::engine::Progress;
 use loadgen::profile::{Profile, ProfileError, section};
 use loadgen::result::{Ending, Figures, Report, WriteError};
-use loadgen::search::Trial;
 use loadgen::session::{Session, SessionError, Times};
 use signal_hook::consts::{SIGINT, SIGTERM};
 
@@ -115,42 +115,36 @@ fn run(cli: &Cli, report: &mut Report) -> Result<(), Failure> {
     report.ceiling = session.ceiling(&stop)?;
     let times = Times { wait: cli.wait, warm_up: cli.warm_up, measure: cli.seconds };
     if cli.search {
-        let found = session.search(times, report.ceiling, &stop, print_trial)?;
-        report.ending = ending(&stop);
-        let millions = [found.zero_loss, found.partial_loss].map(|rate| rate / 1e6);
-        let _ = writeln!(
-            io::stdout(),
-            "{:.3} million frames/s without loss, {:.3} with at most 0.5 % loss",
-            millions[0],
-            millions[1]
-        );
+        let found = session.search(times, report.ceiling, &stop, print)?;
+        print(&found);
         report.search = Some(found);
-        return Ok(());
-    }
-    let outcome = session.measure(times, &stop, |progress| {
-        if cli.ndjson {
-            print_line(progress);
-        }
-    })?;
-    report.ending = ending(&stop);
-    let figures = Figures::new(&streams, &outcome, report.ceiling);
-    if cli.ndjson {
-        let Figures { seconds, total, corrupt, .. } = figures;
-        print_line(&Progress { seconds, total, corrupt });
     } else {
-        let _ = writeln!(io::stdout(), "{figures}");
+        let outcome = session.measure(times, &stop, |progress| {
+            if cli.ndjson {
+                print_line(progress);
+            }
+        })?;
+        let figures = Figures::new(&streams, &outcome, report.ceiling);
+        if cli.ndjson {
+            let Figures { seconds, total, corrupt, .. } = figures;
+            print_line(&Progress { seconds, total, corrupt });
+        } else {
+            print(&figures);
+        }
+        report.figures = Some(figures);
     }
-    report.figures = Some(figures);
+    report.ending = if stop.load(Ordering::Relaxed) {
+        Ending::Interrupted
+    } else {
+        session.check_links()?;
+        Ending::Complete
+    };
     Ok(())
 }
 
-fn ending(stop: &AtomicBool) -> Ending {
-    if stop.load(Ordering::Relaxed) { Ending::Interrupted } else { Ending::Complete }
-}
-
-fn print_trial(trial: &Trial) {
-    let Trial { rate, sent, lost, .. } = trial;
-    let _ = writeln!(io::stdout(), "{:.3} million frames/s: {lost} of {sent} lost", rate / 1e6);
+fn print(text: &impl fmt::Display) {
+    // Nobody reads it any more: the result file still has everything.
+    let _ = writeln!(io::stdout(), "{text}");
 }
 
 /// The profile with what the flags add to it.
@@ -174,7 +168,6 @@ fn text(cli: &Cli) -> Result<String, Failure> {
 
 fn print_line(progress: &Progress) {
     if let Ok(line) = serde_json::to_string(progress) {
-        // Nobody reads it any more: the result file still has everything.
-        let _ = writeln!(io::stdout(), "{line}");
+        print(&line);
     }
 }

@@ -144,6 +144,9 @@ impl fmt::Display for Figures {
             self.lost,
             self.corrupt,
         )?;
+        if self.total.unsent > 0 {
+            write!(f, "; {} not sent in time", self.total.unsent)?;
+        }
         if self.generator_limited { f.write_str(" (generator-limited)") } else { Ok(()) }
     }
 }

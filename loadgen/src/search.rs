@@ -5,6 +5,8 @@
 //! can only add loss. After a trial in which a tenth is missing there is no other. *Zero-loss rate* (NDR) means that no frame is lost, *partial-loss rate* (PDR) that
 //! at most one in 200 is.
 
+use std::fmt;
+
 use serde::Serialize;
 
 use crate::latency::Curve;
@@ -13,6 +15,8 @@ use crate::latency::Curve;
 const TRIALS: usize = 3;
 /// The search ends when the range is this part of its upper end.
 const WIDTH: f64 = 0.01;
+/// Below this part of the first rate that was tried, a device counts as carrying nothing.
+const LEAST: f64 = 0.001;
 /// The share of frames that may be lost at the partial-loss rate.
 pub const PARTIAL: f64 = 0.005;
 /// Latencies are taken at these parts of the zero-loss rate.
@@ -45,6 +49,17 @@ impl Trial {
     pub fn holds(&self, share: f64) -> bool {
         let kept_up = self.unsent as f64 <= (self.rate * Self::SLACK).max(1.0);
         kept_up && self.sent > 0 && self.lost as f64 <= self.sent as f64 * share
+    }
+}
+
+impl fmt::Display for Trial {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let Self { rate, sent, lost, unsent } = self;
+        write!(
+            f,
+            "{:.3} million frames/s: {lost} of {sent} lost, {unsent} not sent in time",
+            rate / 1e6
+        )
     }
 }
 
@@ -100,6 +115,25 @@ impl Found {
     }
 }
 
+impl fmt::Display for Found {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let (zero, partial) = (self.zero_loss / 1e6, self.partial_loss / 1e6);
+        write!(
+            f,
+            "found: {zero:.3} million frames/s without loss, {partial:.3} with at most 0.5 % loss"
+        )?;
+        for Load { of_zero_loss, trial, latency_us } in &self.loads {
+            write!(f, "\nlong run at {:.0} %, {trial}", of_zero_loss * 100.0)?;
+            let mut points = latency_us.iter().flat_map(|curve| &curve.0);
+            if let Some((percentile, latency)) = points.find(|(percentile, _)| *percentile >= 99.0)
+            {
+                write!(f, ", latency p{percentile} {latency:.0} us")?;
+            }
+        }
+        Ok(())
+    }
+}
+
 /// The highest rate of a range that holds; its lower end if no other does.
 fn highest<E>(
     (mut good, most): (f64, f64),
@@ -109,7 +143,7 @@ fn highest<E>(
         return Ok(most);
     }
     let mut bad = most;
-    while bad - good > most * WIDTH {
+    while bad - good > bad * WIDTH && bad > most * LEAST {
         let middle = f64::midpoint(good, bad);
         if holds(middle)? {
             good = middle;
@@ -147,6 +181,12 @@ mod tests {
         // One in 200 more.
         assert!((3.92e6..=4.03e6).contains(&found.partial_loss), "{found:?}");
         assert!(found.partial_loss >= found.zero_loss);
+    }
+
+    #[test]
+    fn a_rate_far_below_the_first_trial_is_found_as_exactly() {
+        let Ok(found) = Found::search(10e6, device(1e5));
+        assert!((0.99e5..=1e5).contains(&found.zero_loss), "{found:?}");
     }
 
     #[test]

@@ -67,6 +67,12 @@ pub enum SessionError {
         /// How long.
         waited: Duration,
     },
+    /// A peer that went.
+    #[error(
+        "interface {0} has lost its link, so the figures are not of a device at work: see whether what is \
+         measured still runs"
+    )]
+    LinkLost(String),
     /// The other end of a tunnel does not answer.
     #[error(
         "nobody at interface {interface} answers for {address}: compare tunnels.{interface}.remote with the \
@@ -170,10 +176,20 @@ impl Session {
         self.run(&streams, Length::For(times.measure), stop, watch)
     }
 
+    /// Whether the links of all streams are still there.
+    pub fn check_links(&self) -> Result<(), SessionError> {
+        let mut interfaces = self.ends().filter_map(|end| self.running.interfaces.get(end));
+        let down = interfaces.find(|interface| interface.device.link() != LinkState::Up);
+        down.map_or(Ok(()), |interface| Err(SessionError::LinkLost(interface.name.to_string())))
+    }
+
+    fn ends(&self) -> impl Iterator<Item = usize> {
+        self.streams.iter().flat_map(|stream| [stream.from, stream.to])
+    }
+
     /// Waits for the links, lets every station be heard and warms up.
     fn prepare(&mut self, times: Times, stop: &AtomicBool) -> Result<(), SessionError> {
-        let ends = self.streams.iter().flat_map(|stream| [stream.from, stream.to]);
-        self.wait_for_links(ends, times.wait, stop)?;
+        self.wait_for_links(self.ends(), times.wait, stop)?;
         self.resolve(times.wait)?;
         // Both ends speak, or what a stream sends would be for strangers.
         let heard = self.streams.iter().flat_map(|stream| {
@@ -215,7 +231,6 @@ impl Session {
         for of_zero_loss in LOADS.into_iter().filter(|_| found.zero_loss > 0.0) {
             let rate = found.zero_loss * of_zero_loss;
             let (trial, outcome) = self.trial(rate, times.measure, stop)?;
-            watch(&trial);
             found.loads.push(Load { of_zero_loss, trial, latency_us: outcome.latency });
         }
         Ok(found)

@@ -55,6 +55,7 @@ fn every_frame_crosses_a_memif_link_and_is_verified() {
     let result = result(folder.path());
     assert_eq!(result["ending"], "complete", "{result}");
     assert_eq!(result["corrupt"], 0, "{result}");
+    assert!(result["steady_rate"].as_f64().unwrap() <= 30_000.0, "{result}");
     let [down, up] = [&result["streams"][0], &result["streams"][1]];
     assert_eq!((&down["name"], &up["name"]), (&"down".into(), &"up".into()));
     for stream in [down, up] {
@@ -131,6 +132,14 @@ fn a_search_ends_with_rates_and_latencies_at_parts_of_them() {
     assert_eq!(loads.len(), if zero_loss > 0.0 { 4 } else { 0 }, "{result}");
 }
 
+#[track_caller]
+fn wait_for(file: &Path) {
+    assert!((0..3000).any(|_| {
+        thread::sleep(Duration::from_millis(10));
+        file.exists()
+    }));
+}
+
 /// Waits for the program to be at work, which it shows by its first line.
 fn first_line(child: &mut Child) {
     use std::io::{BufRead as _, BufReader};
@@ -145,10 +154,7 @@ fn a_signal_ends_the_run_with_what_was_measured_until_then() {
     let ring = ["--interface", "r:kind=ring", "--stream", "loop:from=r,to=r,rate=1000"];
     let arguments = [&ring[..], &["--seconds", "600", "--warm-up", "0", "--ndjson"]].concat();
     let mut child = generator(folder.path(), &arguments).spawn().unwrap();
-    assert!((0..1000).any(|_| {
-        thread::sleep(Duration::from_millis(10));
-        folder.path().join("result.json").exists()
-    }));
+    wait_for(&folder.path().join("result.json"));
     assert_eq!(result(folder.path())["ending"], "unfinished");
 
     first_line(&mut child);
@@ -160,6 +166,30 @@ fn a_signal_ends_the_run_with_what_was_measured_until_then() {
     assert_eq!(result["ending"], "interrupted");
     assert!(result["total"]["received"].as_u64().unwrap() >= 1000, "{result}");
     assert_eq!(result["lost"], 0, "{result}");
+}
+
+#[test]
+fn a_peer_that_dies_fails_the_run_and_the_counts_are_kept() {
+    let [ours, theirs] = [(); 2].map(|()| tempfile::tempdir().unwrap());
+    let socket = ours.path().join("link.sock");
+    let start = |folder: &Path, role: &str, seconds: &str| {
+        let interface = format!("--interface=m:kind=memif,role={role},socket={}", socket.display());
+        let stream = "--stream=s:from=m,to=m,rate=1";
+        let arguments =
+            [&interface, stream, "--seconds", seconds, "--warm-up=0", "--wait=60", "--ndjson"];
+        generator(folder, &arguments).spawn().unwrap()
+    };
+    let mut server = start(ours.path(), "server", "5");
+    wait_for(&socket);
+    let mut peer = start(theirs.path(), "client", "60");
+    first_line(&mut server);
+    peer.kill().unwrap();
+    peer.wait().unwrap();
+
+    assert_eq!(server.wait_with_output().unwrap().status.code(), Some(1));
+    let result = result(ours.path());
+    assert!(result["error"].as_str().unwrap().contains("m has lost its link"), "{result}");
+    assert!(result["total"]["sent"].as_u64().unwrap() > 0, "{result}");
 }
 
 #[test]
