@@ -10,7 +10,7 @@ use std::collections::BTreeMap;
 use std::fmt::Write as _;
 
 use crate::stats::as_float;
-use crate::suite::figure::{Figure, RunResult, Unit};
+use crate::suite::figure::{Figure, RunResult, Status, Unit};
 
 /// How often the interval may miss the truth, both sides together.
 const CHANCE: f64 = 0.01;
@@ -61,6 +61,8 @@ pub struct Comparison {
     pub differences: Vec<Difference>,
     /// Figures that only one of them has.
     pub unmatched: usize,
+    /// Rows that the old run measured, and that failed in the new one.
+    pub broken: Vec<String>,
     /// Why the comparison may say nothing.
     pub doubts: Vec<String>,
 }
@@ -97,12 +99,18 @@ impl Comparison {
         }
         differences.sort_by(|a, b| (a.verdict, &a.what).cmp(&(b.verdict, &b.what)));
         let unmatched = before.len() + after.len() - 2 * differences.len();
-        Self { differences, unmatched, doubts: doubts(old, new) }
+        Self { differences, unmatched, broken: broken(old, new), doubts: doubts(old, new) }
     }
 
     /// Whether anything became worse.
     pub fn is_regression(&self) -> bool {
-        self.differences.iter().any(|difference| difference.verdict == Verdict::Worse)
+        !self.broken.is_empty()
+            || self.differences.iter().any(|difference| difference.verdict == Verdict::Worse)
+    }
+
+    /// Whether any figure could have been found worse.
+    pub fn is_conclusive(&self) -> bool {
+        self.differences.iter().any(|difference| difference.verdict != Verdict::TooFew)
     }
 
     /// A table for people.
@@ -136,8 +144,21 @@ impl Comparison {
             "\n{worse} worse, {better} better, {same} the same, {few} with too few samples; {} only in one run",
             self.unmatched
         );
+        for row in &self.broken {
+            let _ = writeln!(
+                text,
+                "WORSE: {row} was measured in the old run, and failed in the new one"
+            );
+        }
         text
     }
+}
+
+fn broken(old: &RunResult, new: &RunResult) -> Vec<String> {
+    let worked =
+        |id: &String| old.rows.iter().any(|row| row.id == *id && row.status == Status::Measured);
+    let failed = new.rows.iter().filter(|row| matches!(row.status, Status::Failed(_)));
+    failed.map(|row| row.id.clone()).filter(worked).collect()
 }
 
 fn doubts(old: &RunResult, new: &RunResult) -> Vec<String> {

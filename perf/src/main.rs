@@ -4,6 +4,7 @@ mod command;
 
 use std::fs;
 use std::io::{self, Write as _};
+use std::num::NonZeroUsize;
 use std::path::PathBuf;
 use std::process::ExitCode;
 
@@ -84,8 +85,8 @@ struct Peers {
     #[arg(long, value_name = "PROGRAM")]
     peer: Vec<PathBuf>,
     /// How often each device has its turn.
-    #[arg(long, default_value_t = 5)]
-    rounds: usize,
+    #[arg(long, default_value = "5")]
+    rounds: NonZeroUsize,
     /// How long each turn sends.
     #[arg(long, default_value_t = 1.5)]
     seconds: f64,
@@ -158,7 +159,7 @@ enum Failure {
     Instructions(#[from] instructions::Failure),
     #[error("this processor has no `{name}`: leave out --kernel, or ask for `scalar`")]
     Kernel { name: String },
-    #[error("cannot write {}: {error}", file.display())]
+    #[error("cannot write {}: {error}; name a place that is writable and has room", file.display())]
     Write { file: PathBuf, error: io::Error },
     #[error("cannot turn the result into JSON: {0}")]
     Json(#[from] serde_json::Error),
@@ -184,7 +185,7 @@ fn run(bench: &Bench) -> Result<ExitCode, Failure> {
         Bench::Tunnel { vlans, macs, common } => (tunnels(vlans, *macs, common)?, &common.json),
         Bench::Flood { copies, octets, common } => (floods(copies, octets, common)?, &common.json),
         Bench::Peers(asked) => (beside_peers(asked)?, &asked.json),
-        Bench::All(asked) => return Ok(asked.run()?),
+        Bench::All(asked) => return asked.run(),
         Bench::Compare(asked) => return Ok(asked.run()?),
         Bench::Instructions(asked) => return Ok(asked.run()?),
         Bench::Count(asked) => return Ok(asked.run()?),
@@ -256,5 +257,5 @@ fn beside_peers(asked: &Peers) -> Result<Points, Failure> {
     let progress = |line: &str| {
         let _ = writeln!(io::stderr(), "{line}");
     };
-    Ok(Points::Peers(peers::measure(&trial, &devices, &cases, asked.rounds, progress)?))
+    Ok(Points::Peers(peers::measure(&trial, &devices, &cases, asked.rounds.get(), progress)?))
 }

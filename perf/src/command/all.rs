@@ -8,6 +8,8 @@ use clap::Args;
 use perf::suite::figure::{Size, Status};
 use perf::suite::{self, Plan};
 
+use crate::Failure;
+
 #[derive(Debug, Args)]
 #[command(args_override_self = true)]
 pub(crate) struct All {
@@ -50,7 +52,7 @@ fn row(text: &str) -> Result<String, String> {
 
 impl All {
     /// Fails if a row that should have run did not; one that cannot run here is no failure.
-    pub(crate) fn run(&self) -> io::Result<ExitCode> {
+    pub(crate) fn run(&self) -> Result<ExitCode, Failure> {
         let plan = Plan {
             size: match (self.smoke, self.quick) {
                 (true, _) => Size::Smoke,
@@ -67,7 +69,8 @@ impl All {
         let progress = |line: &str| {
             let _ = writeln!(io::stderr(), "{line}");
         };
-        let result = suite::run(&plan, &self.folder, &progress)?;
+        let result = suite::run(&plan, &self.folder, &progress)
+            .map_err(|error| Failure::Write { file: self.folder.clone(), error })?;
         let mut out = io::stdout().lock();
         if plan.size != Size::Smoke {
             writeln!(out, "{}", perf::page::tables(&result))?;

@@ -28,6 +28,10 @@ pub(crate) enum Failure {
     Read { file: PathBuf, error: io::Error },
     #[error("{} is no result of `all`: {error}", file.display())]
     Json { file: PathBuf, error: serde_json::Error },
+    #[error(
+        "no figure has enough samples in both runs: measure the same rows twice, without --quick or --smoke"
+    )]
+    Inconclusive,
     #[error("cannot print: {0}")]
     Print(#[from] io::Error),
 }
@@ -38,8 +42,10 @@ impl Compare {
         let comparison =
             Comparison::new(&read(&self.old)?, &read(&self.new)?, self.tolerance / 100.0);
         io::stdout().write_all(comparison.markdown().as_bytes())?;
-        let is_regression = comparison.is_regression();
-        Ok(if is_regression { ExitCode::from(REGRESSION) } else { ExitCode::SUCCESS })
+        if comparison.is_regression() {
+            return Ok(ExitCode::from(REGRESSION));
+        }
+        comparison.is_conclusive().then_some(ExitCode::SUCCESS).ok_or(Failure::Inconclusive)
     }
 }
 

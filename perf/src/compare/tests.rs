@@ -1,6 +1,6 @@
 use super::*;
 use crate::stats::Summary;
-use crate::suite::figure::{Ending, Row, Size, Status};
+use crate::suite::figure::{Ending, Row, Size};
 
 fn run(figures: Vec<Figure>) -> RunResult {
     let row = Row {
@@ -35,7 +35,21 @@ fn check(unit: Unit, old: Summary, new: Summary, expected: Verdict) -> Compariso
     let verdicts: Vec<_> = comparison.differences.iter().map(|each| each.verdict).collect();
     assert_eq!(verdicts, [expected], "{comparison:?}");
     assert_eq!(comparison.is_regression(), expected == Verdict::Worse);
+    assert_eq!(comparison.is_conclusive(), expected != Verdict::TooFew);
     comparison
+}
+
+#[test]
+fn a_row_that_fails_now_is_a_regression_and_one_that_was_left_out_proves_nothing() {
+    let old = run(vec![Figure::new("push", "1 station", Unit::CyclesPerFrame, samples(100.0))]);
+    for (status, is_worse) in
+        [(Status::Failed(String::new()), true), (Status::NotRun(String::new()), false)]
+    {
+        let mut new = run(Vec::new());
+        new.rows[0].status = status;
+        let comparison = Comparison::new(&old, &new, 0.05);
+        assert_eq!((comparison.is_regression(), comparison.is_conclusive()), (is_worse, false));
+    }
 }
 
 #[test]

@@ -18,6 +18,11 @@ use crate::suite::figure::{Figure, Row, RunResult, Size, Status, Unit};
 /// How the page looks, in light and dark.
 const STYLE: &str = include_str!("style.css");
 
+/// How to read the page.
+const LEGEND: &str = "<p>No network card took part. A bar is the median of its samples, and the thin line goes from the least to \
+    the most, with an arrow if that is off the scale. An orange mark is a target. “Or more” and “or less”: the load \
+    generator was the limit.</p>\n";
+
 /// The whole page.
 pub fn report(result: &RunResult) -> String {
     let mut body = head(result);
@@ -88,8 +93,17 @@ fn answer(result: &RunResult) -> String {
             number(figure.summary.median),
             escaped(&figure.at)
         ),
-        None => "Nothing has been measured yet.".to_owned(),
+        None => match result.rows.iter().find(|row| !row.figures.is_empty()) {
+            Some(row) => escaped(&row.question),
+            None => "Nothing has been measured yet.".to_owned(),
+        },
     }
+}
+
+/// The names of the rows that have figures.
+fn measured(result: &RunResult) -> Vec<&str> {
+    let rows = result.rows.iter().filter(|row| row.status == Status::Measured);
+    rows.map(|row| row.id.as_str()).collect()
 }
 
 fn head(result: &RunResult) -> String {
@@ -101,6 +115,13 @@ fn head(result: &RunResult) -> String {
     let (all, reached) = (verdicts().count(), verdicts().filter(|reached| *reached).count());
     if all > 0 {
         let _ = writeln!(text, "<p>{reached} of {all} targets are reached.</p>");
+    }
+    let (rows, measured) = (result.rows.len(), measured(result).len());
+    if measured < rows {
+        let _ = writeln!(
+            text,
+            "<p>{measured} of {rows} questions were measured; the others are listed at the end.</p>"
+        );
     }
     let warning = match result.size {
         Size::Full => None,
@@ -116,7 +137,7 @@ fn head(result: &RunResult) -> String {
     for warning in warning.map(str::to_owned).into_iter().chain(busy) {
         let _ = writeln!(text, "<p class=\"warning\">{warning}</p>");
     }
-    text + "</header>\n"
+    text + LEGEND + "</header>\n"
 }
 
 /// Every figure that has a target, and whether it gets there.
@@ -133,7 +154,7 @@ fn targets(text: &mut String, result: &RunResult) {
         let is_reached = figure.is_reached() == Some(true);
         let _ = writeln!(
             text,
-            "<tr><td><a href=\"#{id}\">{id}</a></td><td>{}, {}</td><td class=\"n\"><b>{}</b> {unit}</td>\
+            "<tr><td><a href=\"#{id}\">{id}</a></td><td>{}, {}</td><td class=\"n\"><b>{}</b> {unit}{bound}</td>\
              <td class=\"n\">{} {}</td><td class=\"{}\">{}</td></tr>",
             pretty(&figure.series),
             pretty(&figure.at),
@@ -143,6 +164,7 @@ fn targets(text: &mut String, result: &RunResult) {
             if is_reached { "yes" } else { "no" },
             if is_reached { "✓ reached" } else { "✗ not reached" },
             id = row.id,
+            bound = plot::bound(figure),
             unit = figure.unit.name(),
         );
     }
@@ -170,11 +192,12 @@ fn section(text: &mut String, row: &Row) {
             kinds.push(kind);
         }
     }
-    for one @ (unit, ..) in kinds {
+    for one @ (unit, _, ratio) in kinds {
         let figures: Vec<&Figure> =
             row.figures.iter().filter(|figure| kind(figure) == one).collect();
         let better = if unit.more_is_better() { "more is better" } else { "less is better" };
-        let _ = writeln!(text, "<h3>{} <small>{better}</small></h3>", unit.name());
+        let title = pretty(ratio.unwrap_or(unit.name()));
+        let _ = writeln!(text, "<h3>{title} <small>{better}</small></h3>");
         let _ = writeln!(text, "<div class=\"wide\">{}</div>", plot::figures(&figures));
     }
     let _ = writeln!(
@@ -246,14 +269,14 @@ fn machine(text: &mut String, result: &RunResult) {
         ("load when it began", machine.load.clone()),
         ("revision", format!("{}, {} build", machine.revision, machine.profile)),
         ("begun", result.begun.clone()),
-        ("again", "./scripts/bench all".to_owned()),
+        ("again", format!("./scripts/bench all --rows {}", measured(result).join(","))),
     ];
     text.push_str("<section>\n<h2>The machine</h2>\n<table class=\"facts\">\n");
     for (name, value) in facts {
         let _ = writeln!(text, "<tr><th>{name}</th><td>{}</td></tr>", escaped(&value));
     }
     text.push_str(
-        "</table>\n<p>No network card took part. Compare figures of one machine and one session only; \
+        "</table>\n<p>Compare figures of one machine and one session only; \
          <code>sluice-perf compare OLD NEW</code> says which differences are more than chance.</p>\n</section>\n",
     );
 }

@@ -8,7 +8,9 @@ const WIDTH: f64 = 800.0;
 /// Names stand left of here.
 const LEFT: f64 = 290.0;
 /// Numbers stand right of here.
-const RIGHT: f64 = 620.0;
+const RIGHT: f64 = 570.0;
+/// How far a spread is drawn, as a multiple of the longest bar: one outlier must not shrink them all.
+const REACH: f64 = 1.1;
 const BAR: f64 = 14.0;
 const STEP: f64 = 22.0;
 const GROUP: f64 = 28.0;
@@ -38,7 +40,7 @@ fn bars(figures: &[&Figure], top: f64) -> (Drawing, f64) {
         .iter()
         .map(|figure| figure.summary.median.max(figure.target.unwrap_or_default()))
         .fold(f64::MIN_POSITIVE, f64::max);
-    let place = |value: f64| LEFT + (value / greatest).clamp(0.0, 1.1) * (RIGHT - LEFT);
+    let place = |value: f64| LEFT + (value / greatest).clamp(0.0, REACH) * (RIGHT - LEFT);
     let mut groups: Vec<&str> = Vec::new();
     for figure in figures {
         if !groups.contains(&figure.at.as_str()) {
@@ -59,6 +61,11 @@ fn bars(figures: &[&Figure], top: f64) -> (Drawing, f64) {
             if summary.samples.len() > 1 {
                 let ends = ((place(summary.min), middle), (place(summary.max), middle));
                 drawing.line("spread", ends.0, ends.1);
+                if summary.max > greatest * REACH {
+                    for side in [-3.0, 3.0] {
+                        drawing.line("spread", (place(summary.max) - 5.0, middle + side), ends.1);
+                    }
+                }
             }
             let mut end = place(summary.median.max(summary.max));
             let mut value = number(summary.median);
@@ -68,16 +75,21 @@ fn bars(figures: &[&Figure], top: f64) -> (Drawing, f64) {
                 end = end.max(x);
                 value = format!("{value}  (target {})", number(target));
             }
-            value += match figure.note.as_deref() {
-                Some(Figure::GENERATOR_LIMITED) => "  or more",
-                Some(Figure::FLATTERED) => "  or less",
-                _ => "",
-            };
+            value += bound(figure);
             drawing.text("", (end + 8.0, middle + 4.0), "start", &value);
             y += STEP;
         }
     }
     (drawing, y + 6.0)
+}
+
+/// What follows a number that the generator has limited: the gateway's rate, or the one that it is compared with.
+pub(super) fn bound(figure: &Figure) -> &'static str {
+    match figure.note.as_deref() {
+        Some(Figure::GENERATOR_LIMITED) => " or more",
+        Some(Figure::FLATTERED) => " or less",
+        _ => "",
+    }
 }
 
 /// The percentile that a name such as `p99.9` or `max` stands for.

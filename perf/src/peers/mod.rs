@@ -43,6 +43,9 @@ pub enum PeersError {
         /// What is wrong.
         reason: String,
     },
+    /// Both would poll on one CPU, or on one that is not there.
+    #[error("--generator-cpu {0} and --device-cpu {1}: name two different CPUs that `lscpu` lists")]
+    Cpus(u32, u32),
     /// A device could not be measured.
     #[error("{device}, {case}: {reason}\n{log}")]
     Measure {

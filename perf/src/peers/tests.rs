@@ -47,3 +47,14 @@ fn a_device_built_by_hand_is_a_peer_and_is_told_what_is_wrong_with_its_descripti
     assert!(ask("mute", "").unwrap_err().contains("a name and its works"));
     assert!(ask("odd", "works = [\"route\"]").unwrap_err().contains("`route`"));
 }
+
+#[test]
+fn generator_and_device_need_a_cpu_each_that_is_there() {
+    for device_cpu in [0, 100_000] {
+        let (generator, sluiced) = (PathBuf::new(), PathBuf::new());
+        let trial =
+            Trial { generator, sluiced, generator_cpu: 0, device_cpu, seconds: 1.0, passes: 1 };
+        let found = trial.search(&Device::gateway().unwrap(), Case { work: Work::Access, macs: 1 });
+        assert!(matches!(found, Err(PeersError::Cpus(..))), "{found:?}");
+    }
+}

@@ -7,6 +7,8 @@ use std::process::{Child, Command, Stdio};
 use std::thread;
 use std::time::Duration;
 
+use nix::sys::signal::{Signal, kill};
+use nix::unistd::Pid;
 use serde::Deserialize;
 
 use super::PeersError;
@@ -91,6 +93,9 @@ impl Verdict {
 const LOOK: Duration = Duration::from_millis(10);
 const LOOKS: u32 = 2000;
 
+/// How often it is looked whether a device still runs. Seldom: that takes the core of what is measured.
+const WATCH: Duration = Duration::from_millis(200);
+
 /// The generator's two interfaces.
 const ENDS: [&str; 2] = ["near", "far"];
 
@@ -124,6 +129,7 @@ impl Trial {
         case: Case,
         options: &[&str],
     ) -> Result<Verdict, PeersError> {
+        self.check_cpus()?;
         let folder = tempfile::tempdir()?;
         let folder = folder.path();
         let result = folder.join("result.json");
@@ -157,7 +163,16 @@ impl Trial {
         if verdict.ending == "complete" && (found || verdict.total.received > 0) {
             return Ok(verdict);
         }
-        Err(failed(verdict.error.unwrap_or_else(|| "no frame came back".to_owned())))
+        let reason =
+            if verdict.ending == "complete" { "no frame came back" } else { "it ended early" };
+        Err(failed(verdict.error.unwrap_or_else(|| reason.to_owned())))
+    }
+
+    fn check_cpus(&self) -> Result<(), PeersError> {
+        let (generator, device) = (self.generator_cpu, self.device_cpu);
+        let exists = |cpu| Path::new(&format!("/sys/devices/system/cpu/cpu{cpu}")).exists();
+        let fits = generator != device && exists(generator) && exists(device);
+        fits.then_some(()).ok_or(PeersError::Cpus(generator, device))
     }
 
     fn generator(&self, folder: &Path, device: &Device, case: Case) -> Command {
@@ -223,13 +238,17 @@ fn wait_for_sockets(server: &mut Child, folder: &Path) -> io::Result<()> {
     Ok(())
 }
 
-/// Runs the generator to its end, and the device meanwhile.
+/// Runs the generator to its end or that of the device.
 fn over_memif(mut generator: Command, device: Command, folder: &Path) -> io::Result<()> {
     let mut generator = generator.spawn()?;
     wait_for_sockets(&mut generator, folder)?;
-    let running = Running::start(device);
-    if running.is_err() {
-        generator.kill()?;
+    let mut running = Running::start(device);
+    while generator.try_wait()?.is_none() {
+        if !running.as_mut().is_ok_and(|device| matches!(device.process().try_wait(), Ok(None))) {
+            kill(Pid::from_raw(generator.id().cast_signed()), Signal::SIGTERM)?;
+            break;
+        }
+        thread::sleep(WATCH);
     }
     generator.wait()?;
     running.map(drop)

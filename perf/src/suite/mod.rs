@@ -221,7 +221,8 @@ pub fn rows() -> impl Iterator<Item = &'static str> {
 pub fn run(plan: &Plan, folder: &Path, progress: &dyn Fn(&str)) -> io::Result<RunResult> {
     fs::create_dir_all(folder)?;
     let row = |spec: &Spec| {
-        let why = if plan.asks_for(spec.id) { "its turn has not come" } else { "not asked for" };
+        let why =
+            if plan.asks_for(spec.id) { "the run has not got to its end" } else { "not asked for" };
         Row {
             id: spec.id.to_owned(),
             question: spec.question.to_owned(),
