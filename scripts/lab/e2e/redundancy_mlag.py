@@ -15,7 +15,7 @@ from .pair import DOWN_ONE, GATEWAYS, UP_ONE, VID, Pair, site
 from .redundancy_lease import SPARED, judge, lead, play, steady, summarize
 
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "1"))
-_EXPLAIN_MS = 1000  # a loss that is rare and hard to bring about again: the logs are printed
+_EXPLAIN_MS = 300  # a loss that is rare and hard to bring about again: the logs are printed
 
 
 class Bond(Pair):
