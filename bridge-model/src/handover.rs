@@ -5,7 +5,7 @@
 //! |---|---|
 //! | 4 | `SLHO` |
 //! | 1 | version, 1 |
-//! | 8 each | digest of a frame and its VLAN |
+//! | 8 each | digest of a frame, its VLAN and its side |
 //! | 16 | HMAC-SHA256 over all before it, first half (RFC 2104 section 5) |
 //!
 //! Numbers are big endian. A message that is lost costs the frames that it names, and doubles none.
@@ -26,18 +26,27 @@ const _: () = assert!(
     "it is read into the buffer of a pulse"
 );
 
-/// Stands for one frame of one VLAN, on every host.
+/// From where a frame has come to a gateway.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Side {
+    /// From the bridge, and not from the VLAN's own segment.
+    Bridge = 0,
+    /// By the trunk.
+    Fabric = 1,
+}
+
+/// Stands for one frame on one side of one VLAN, on every host.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub struct FrameDigest(u64);
 
 impl FrameDigest {
     /// Of a frame as its bridge sees it. Zeros at its end do not count: a tag that was taken off may have left it
     /// padded.
-    pub fn of((gateway_bridge, vid): (&Name, VlanId), frame: &[u8]) -> Self {
+    pub fn of((gateway_bridge, vid): (&Name, VlanId), side: Side, frame: &[u8]) -> Self {
         let end = frame.iter().rposition(|octet| *octet != 0).map_or(0, |last| last + 1);
         let hash = Sha256::new()
             .chain_update(gateway_bridge.as_str())
-            .chain_update([0])
+            .chain_update([side as u8])
             .chain_update(vid.get().to_be_bytes())
             .chain_update(frame.get(..end).unwrap_or_default());
         Self(array(&hash.finalize(), 0).map_or(0, u64::from_be_bytes))
@@ -66,7 +75,7 @@ mod tests {
     use super::*;
 
     fn digest(vid: u16, frame: &[u8]) -> FrameDigest {
-        FrameDigest::of((&"gw".parse().unwrap(), VlanId::new(vid).unwrap()), frame)
+        FrameDigest::of((&"gw".parse().unwrap(), VlanId::new(vid).unwrap()), Side::Bridge, frame)
     }
 
     #[test]

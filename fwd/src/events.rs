@@ -100,8 +100,6 @@ pub enum Seen {
     Distant,
     /// It was to be flooded, whether anybody was there or not; the place is that which it came from.
     Flooded,
-    /// The same, and it came by a tunnel.
-    FloodedByTunnel,
 }
 
 /// A frame for the protocol thread.

@@ -11,7 +11,7 @@ import socket
 import threading
 
 from .fabric import device_mac
-from .netns import LabError, run, wait_until
+from .netns import LabError, run, run_ahead, wait_until
 
 _FRR = "/usr/lib/frr"
 FLOOD = "00:00:00:00:00:00"
@@ -87,8 +87,10 @@ class OpenVswitch:
 
     def _start(self, lab, program, *arguments):
         with open(f"{self.folder}/{program}.log", "ab") as log:
-            lab.spawn(self.namespace, program, *arguments, "--no-chdir", "-vconsole:info",
-                      "-vsyslog:off", stdout=log, stderr=log, env=self._environment)
+            process = lab.spawn(self.namespace, program, *arguments, "--no-chdir", "-vconsole:info",
+                                "-vsyslog:off", stdout=log, stderr=log, env=self._environment)
+        # Its packet sockets hold some 250 frames: a switch that waits for a CPU loses the rest.
+        run_ahead(process.pid)
 
     def log(self, program="ovs-vswitchd"):
         with open(f"{self.folder}/{program}.log", encoding="utf-8", errors="replace") as file:

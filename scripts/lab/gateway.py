@@ -2,12 +2,13 @@
 
 import json
 import os
+import pathlib
 import socket
 import subprocess
 import time
 
 from .management import API, PEERS
-from .netns import LabError, inside, run, stop_process, wait_until
+from .netns import LabError, inside, run, run_ahead, stop_process, wait_until
 
 
 PATIENCE = "40s"
@@ -79,8 +80,14 @@ class Gateway:
                 stdin=subprocess.DEVNULL, stdout=log, stderr=log,
                 env={**os.environ, "NO_COLOR": "1"},
             )
+        run_ahead(self.daemon.pid)
         if ready:
             self.wait_ready(seconds)
+
+    def worker(self):
+        """The id of the first worker's thread."""
+        threads = pathlib.Path(f"/proc/{self.daemon.pid}/task").iterdir()
+        return next(int(thread.name) for thread in threads if (thread / "comm").read_text() == "sluice-work-0\n")
 
     def wait_api(self, seconds=30.0):
         """Waits until remote clients can connect, as they can soon after the host is a member."""

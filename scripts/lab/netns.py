@@ -60,6 +60,27 @@ def stay_in_memory():
     _LIBC.mlockall(current | future | on_fault)
 
 
+def run_ahead(pid=0):
+    """Has a process run ahead of ordinary ones, if we may; so will the threads that it starts from now on. For what would
+    be a machine of its own, which does not wait while a test starts programs and counts. Threads that hold leases are
+    ahead of these still."""
+    with contextlib.suppress(OSError):
+        os.setpriority(os.PRIO_PROCESS, pid, -10)
+
+
+@contextlib.contextmanager
+def held_up(thread):
+    """One thread of another process, by its id, stands still for the body. A signal would stop all of them."""
+    seize, interrupt, detach, any_thread = 0x4206, 0x4207, 17, 0x40000000
+    if _LIBC.ptrace(seize, thread, None, None) or _LIBC.ptrace(interrupt, thread, None, None):
+        raise PermissionError(f"thread {thread} cannot be traced")
+    os.waitpid(thread, any_thread)
+    try:
+        yield
+    finally:
+        _LIBC.ptrace(detach, thread, None, None)
+
+
 def run(*command, check=True, timeout=60, **options):
     """Runs a command and returns the finished process with its output as text."""
     done = subprocess.run(

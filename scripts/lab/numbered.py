@@ -8,14 +8,13 @@ large buffers make its own pauses harmless: a pause delays a sending, and the re
 
 import contextlib
 import json
-import os
 import signal
 import socket
 import struct
 import sys
 import time
 
-from .netns import inside, stay_in_memory
+from .netns import inside, run_ahead, stay_in_memory
 from .wire import BROADCAST, Tag, ethernet
 
 RECORD = struct.Struct("=BBHIq")  # place, stream, VID, number, nanoseconds of the epoch
@@ -111,13 +110,6 @@ def _overruns(place, opened, write):
         write(RECORD.pack(OVERRUN, 0, 0, lost, place))
 
 
-def _first_in_line():
-    """Ahead of what has no deadline, as far as we may. Not ahead of what has one: the gateways' threads that hold
-    leases would wait for us, and our own pauses are harmless."""
-    with contextlib.suppress(OSError):
-        os.nice(-15)
-
-
 def main(path):
     with open(path, encoding="utf-8") as file:
         plan = json.load(file)
@@ -128,7 +120,7 @@ def main(path):
     for number in (signal.SIGTERM, signal.SIGINT):
         signal.signal(number, lambda *_: ended.append(True))
     stay_in_memory()
-    _first_in_line()
+    run_ahead()
     with open(plan["records"], "wb", buffering=1 << 20) as records:
         def look():
             more = [_drain(place, opened, records.write) for place, opened in enumerate(places)]

@@ -4,7 +4,7 @@ import os
 import subprocess
 
 from .management import PEERS
-from .netns import LabError, run, wait_until
+from .netns import LabError, run, run_ahead, wait_until
 
 
 class Witness:
@@ -28,6 +28,7 @@ class Witness:
                 self.space, os.environ["SLUICE_WITNESS"], "--name", self.name, "--state",
                 self.lab.path(self.name), "--listen", f"{self.address}:{PEERS}", "--socket", self.socket,
                 stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+        run_ahead(self.process.pid)
         if not wait_until(lambda: os.path.exists(self.socket), 20):
             raise LabError("the witness does not start")
 

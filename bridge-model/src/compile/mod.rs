@@ -23,7 +23,7 @@ use crate::types::{Fid, IndividualMac, MemberId};
 pub use elected::forwarders;
 pub use error::{CompileError, Hosts, Note};
 pub use numbering::{Domain, Location, Numbering, Place};
-pub use passing::{PassingRole, PassingTable, Proof};
+pub use passing::{PassingRole, PassingTable};
 pub use scope::Scope;
 pub use tables::{
     Class, Encapsulation, FidTable, InterfaceTable, LagTable, MacLimit, Member, MemberRoute,

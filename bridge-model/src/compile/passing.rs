@@ -17,16 +17,6 @@ pub enum PassingRole {
     Holder,
 }
 
-/// How the new host finds out which broadcasts of the bridge the old one has carried.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Proof {
-    /// It sees them on its own trunk.
-    Sight,
-    /// The old host names those that it has not carried: a switch does not send to one link of an aggregation
-    /// what came by another.
-    Word,
-}
-
 /// A VLAN that passes from this host to another one, or to this one.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PassingTable {
@@ -48,8 +38,6 @@ pub struct PassingTable {
     pub vid: VlanId,
     /// What this host has to do with it.
     pub role: PassingRole,
-    /// How the new host knows what the old one has done.
-    pub proof: Proof,
 }
 
 /// Those of this host.
@@ -62,11 +50,10 @@ pub(super) fn build(local: &Local<'_>, numbering: &Numbering) -> Vec<PassingTabl
         };
         let mut trunks = local.trunks.iter().filter(carries);
         let trunk = trunks.next()?;
-        let proof = match (trunk.gateway.mode, trunk.lag) {
-            (RedundancyMode::Lease, _) => Proof::Sight,
-            (RedundancyMode::Mlag, Some(_)) => Proof::Word,
+        match (trunk.gateway.mode, trunk.lag) {
+            (RedundancyMode::Lease, _) | (RedundancyMode::Mlag, Some(_)) => {}
             _ => return None,
-        };
+        }
         if trunks.next().is_some() {
             // Each sees what is flooded in the fabric.
             return None;
@@ -82,7 +69,6 @@ pub(super) fn build(local: &Local<'_>, numbering: &Numbering) -> Vec<PassingTabl
             tpid: trunk.trunk.tpid,
             vid: key.vid,
             role,
-            proof,
         })
     });
     passing.collect()

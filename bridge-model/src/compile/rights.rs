@@ -56,7 +56,8 @@ impl<'a> Granted<'a> {
         let is_here = |member: NodeId| self.hosts.get(&member) == Some(here);
         let (before, now) = (self.before(vid)?, self.table?.line(vid)?);
         if is_here(before.designated) {
-            return Some(PassingRole::Leaver);
+            // As the backup of an heir that has failed it leaves nothing to anybody.
+            return (!self.is_open(vid)).then_some(PassingRole::Leaver);
         }
         // Only a backup has got everything that was flooded.
         let is_heir = is_here(now.designated) && before.backup.is_some_and(is_here);

@@ -10,6 +10,7 @@
 //! That two hosts never forward at once does not hang on it: that is for leases alone.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bridge_model::compile::Leases;
@@ -167,8 +168,10 @@ impl Keeper {
             let seen = overview.as_ref().and_then(|overview| overview.view.get(heir));
             seen.is_some_and(|seen| seen.claimed >= passing.epoch)
         };
-        if passing.heirs.iter().all(watches) {
-            passing.watched.get_or_insert(now);
+        if passing.watched.is_none() && passing.heirs.iter().all(watches) {
+            passing.watched = Some(now);
+            // So that the workers are waited for again: what is in their queues now no heir has kept.
+            self.has_news.store(true, Ordering::Release);
         }
         passing.watched.is_some_and(|then| since(then) >= WATCH) || since(passing.begin) >= PATIENCE
     }

@@ -19,8 +19,8 @@ impl Thread {
     }
 
     /// Tells the hosts that VLANs pass to what is theirs to carry, and hears it from others.
-    pub(super) fn hand_over(&mut self) {
-        self.passing.hear(&self.leases.take_left());
+    pub(super) fn hand_over(&mut self, now: Duration) {
+        self.passing.hear(now, &self.leases.take_left());
         let left = self.passing.take_left();
         if !left.is_empty() {
             self.leases.tell_left(left);

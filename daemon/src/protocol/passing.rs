@@ -1,51 +1,31 @@
 //! VLANs that pass from one host to another in order lose nothing: what the old host has not carried any more
 //! and the new one not yet, is sent on from copies.
 //!
-//! Whatever is flooded reaches both hosts, from the fabric as from the bridges, and the new one sees as well
-//! what the old one has carried: on its own trunk what went to the fabric, by a tunnel what came from there. So a frame
-//! that the new host has seen on one side only is its own to carry. Frames for one station reach one host
-//! only, which sends them on at once.
-//!
-//! A switch does not send to one link of an aggregation what came by another. There the old host says what it has
-//! got from the bridge and not carried, and the new one sends that on, unless it has carried it itself.
+//! Whatever is flooded reaches both hosts. The new one keeps what it gets before it may forward, the old one names what
+//! it gets after it has stopped, and what is both kept and named is sent on. Nothing is concluded from silence, so a
+//! host may be late by any time without a frame being doubled. Frames for one station reach one host only, which sends
+//! them on at once.
 //!
 //! Must not know: rights, rings, the time.
 
 use std::collections::{BTreeSet, HashMap, VecDeque};
 use std::time::Duration;
 
-use bridge_model::compile::{PassingRole, PassingTable, Proof};
-use bridge_model::handover::FrameDigest;
+use bridge_model::compile::{PassingRole, PassingTable};
+use bridge_model::handover::{FrameDigest, Side};
 use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId};
 use bridge_model::wire::ethernet::{ADDRESSES_LEN, TAG_LEN};
 use fwd::{Seen, Sight};
 
-/// How long the other sight of a frame may take: queues of busy hosts included.
-const SETTLED: Duration = Duration::from_millis(20);
+/// How long a word waits before it counts: it may name a frame that this host is about to carry, and an equal one may be
+/// among those that are kept. Kept frames are looked at as often.
+const SETTLED: Duration = Duration::from_millis(10);
 /// What waits for longer is nobody's any more.
 const STALE: Duration = Duration::from_millis(500);
-/// Frames of one VLAN that wait at most.
+/// Frames of one VLAN that wait at most, and words.
 const WAITING: usize = 8192;
 /// Stations that are remembered at most.
 const TAUGHT: usize = 4096;
-
-/// Where a frame was seen.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Side {
-    /// On the trunk.
-    Fabric,
-    /// In the bridge, and not from this segment.
-    Bridge,
-    /// In the bridge, as the old host has taken it from the segment.
-    Carried,
-}
-
-impl Side {
-    /// Whether two sights of a frame mean that the old host has carried it.
-    fn completes(self, other: Self) -> bool {
-        self != other && (self == Self::Fabric || other == Self::Fabric)
-    }
-}
 
 #[derive(Debug)]
 struct Waiting {
@@ -60,14 +40,16 @@ struct Vlan {
     table: PassingTable,
     /// What this host has had to do with it, each from an image on, oldest first.
     roles: Vec<(Epoch, PassingRole)>,
-    /// From when on every frame has been seen.
-    since: Option<Duration>,
+    /// When it began to pass.
+    since: Duration,
     waiting: VecDeque<Waiting>,
     /// Stations of the bridge that this host has shown to the fabric.
     taught: BTreeSet<[u8; 6]>,
     /// All workers run the tables that say so.
     runs: bool,
 }
+
+type Left = HashMap<FrameDigest, i32>;
 
 /// A frame to send.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -86,8 +68,12 @@ pub(super) struct Passing {
     vlans: Vec<Vlan>,
     /// What workers saw that run a newer one.
     early: Vec<(Sight, (Fid, MemberId), Vec<u8>)>,
+    /// Words of old hosts that do not count yet, and when they came.
+    heard: VecDeque<(Duration, FrameDigest)>,
+    /// When the frames that wait were looked at last.
+    looked: Duration,
     /// How often old hosts have left a frame that this one has not carried either.
-    left: HashMap<FrameDigest, i32>,
+    left: Left,
     /// What this host has left, as an old one.
     own: Vec<FrameDigest>,
 }
@@ -106,7 +92,8 @@ impl Passing {
                 (old.fid, old.member, old.vid) == (new.fid, new.member, new.vid)
             };
             let known = before.iter().position(same).map(|at| before.swap_remove(at));
-            let mut vlan = known.unwrap_or_else(|| Vlan::new(table.clone()));
+            let known = known.filter(|known| known.goes_on_as(table.role));
+            let mut vlan = known.unwrap_or_else(|| Vlan::new(now, table.clone()));
             if vlan.roles.last().is_none_or(|(_, role)| *role != table.role) {
                 vlan.roles.push((image, table.role));
             }
@@ -114,7 +101,8 @@ impl Passing {
         };
         self.vlans = tables.iter().map(vlan).collect();
         self.image = image;
-        if self.vlans.is_empty() {
+        if !self.inherits() {
+            self.heard.clear();
             self.left.clear();
         }
         let early = std::mem::take(&mut self.early);
@@ -122,10 +110,13 @@ impl Passing {
         early.into_iter().flat_map(take).collect()
     }
 
-    /// All workers run the newest tables. Of VLANs that are new to this host they show all frames from now on.
-    pub(super) fn runs(&mut self, now: Duration) {
+    fn inherits(&self) -> bool {
+        self.vlans.iter().any(|vlan| vlan.table.role != PassingRole::Leaver)
+    }
+
+    /// All workers run the newest tables.
+    pub(super) fn runs(&mut self) {
         for vlan in &mut self.vlans {
-            vlan.since.get_or_insert(now);
             vlan.runs = true;
         }
     }
@@ -140,10 +131,9 @@ impl Passing {
     ) -> Vec<Step> {
         let is_early = sight.image > self.image;
         if sight.missed || is_early && self.early.len() == WAITING {
-            // Of what was seen so far, the other sight may be among it.
-            for vlan in self.vlans.iter_mut().filter(|vlan| vlan.table.proof == Proof::Sight) {
+            // This host may have carried frames that are equal to those that wait, and that will be named.
+            for vlan in &mut self.vlans {
                 vlan.waiting.clear();
-                vlan.since = Some(now);
             }
         }
         if is_early {
@@ -165,7 +155,7 @@ impl Passing {
                 }
                 vec![vlan.to_fabric(frame)]
             }
-            Seen::Flooded | Seen::FloodedByTunnel => {
+            Seen::Flooded => {
                 self.flooded(now, sight, place, frame);
                 Vec::new()
             }
@@ -174,40 +164,25 @@ impl Passing {
 
     fn flooded(&mut self, now: Duration, sight: Sight, place: (Fid, MemberId), frame: &[u8]) {
         for vlan in self.vlans.iter_mut().filter(|vlan| vlan.table.fid == place.0) {
-            let is_its = vlan.table.member == place.1;
-            let Some(role) = vlan.role_in(sight.image) else { continue };
-            match (vlan.table.proof, role) {
-                // Each frame comes from the fabric to one host, which carries it.
-                (Proof::Word, _) if is_its => {}
-                (Proof::Word, PassingRole::Leaver) => {
-                    let is_wanted =
-                        vlan.since.is_none_or(|since| now.saturating_sub(since) < STALE);
-                    self.own.extend(is_wanted.then(|| vlan.digest(frame)));
+            let side = if vlan.table.member == place.1 { Side::Fabric } else { Side::Bridge };
+            match (vlan.role_in(sight.image), side) {
+                (Some(PassingRole::Leaver), Side::Bridge) => {
+                    self.own.extend(vlan.name(now, side, frame))
                 }
-                (Proof::Word, PassingRole::Heir) => vlan.see(now, Side::Bridge, frame),
-                (Proof::Word, PassingRole::Holder) => {
-                    if !vlan.waiting.is_empty() {
-                        *self.left.entry(vlan.digest(frame)).or_default() -= 1;
-                    }
+                (Some(PassingRole::Heir), Side::Bridge) => vlan.keep(now, side, frame),
+                (Some(PassingRole::Holder), _) if !vlan.waiting.is_empty() => {
+                    vlan.count_carried(&mut self.left, side, frame);
                 }
-                (Proof::Sight, _) => {
-                    let side = if is_its { Side::Carried } else { Side::Bridge };
-                    let is_heir = role == PassingRole::Heir;
-                    // What this host itself has taken from the fabric says nothing of the other one.
-                    if is_heir || is_its && sight.seen == Seen::FloodedByTunnel {
-                        vlan.see(now, side, frame);
-                    }
-                }
+                _ => {}
             }
         }
     }
 
     /// Other hosts have got these frames and not carried them.
-    pub(super) fn hear(&mut self, frames: &[FrameDigest]) {
-        for frame in frames {
-            if !self.vlans.is_empty() && self.left.len() < WAITING {
-                *self.left.entry(*frame).or_default() += 1;
-            }
+    pub(super) fn hear(&mut self, now: Duration, frames: &[FrameDigest]) {
+        if self.inherits() {
+            let room = WAITING.saturating_sub(self.heard.len());
+            self.heard.extend(frames.iter().take(room).map(|frame| (now, *frame)));
         }
     }
 
@@ -237,8 +212,10 @@ impl Passing {
         let role = vlan.role_in(image)?;
         let untagged = [frame.get(..ADDRESSES_LEN)?, rest].concat();
         if untagged.first()? & 1 != 0 {
-            if role == PassingRole::Heir {
-                vlan.see(now, Side::Fabric, &untagged);
+            match role {
+                PassingRole::Leaver => self.own.extend(vlan.name(now, Side::Fabric, &untagged)),
+                PassingRole::Heir => vlan.keep(now, Side::Fabric, &untagged),
+                PassingRole::Holder => {}
             }
             return None;
         }
@@ -258,24 +235,31 @@ impl Passing {
 
     /// When [`tick`](Self::tick) has something to do.
     pub(super) fn due(&self) -> Option<Duration> {
-        let due = |vlan: &Vlan| {
-            let wait = if vlan.is_holder() { SETTLED } else { STALE };
-            Some(vlan.waiting.front()?.since + wait)
-        };
-        self.vlans.iter().filter_map(due).min()
+        self.vlans.iter().any(|vlan| !vlan.waiting.is_empty()).then_some(self.looked + SETTLED)
     }
 
     /// Sends on what is this host's to carry.
     pub(super) fn tick(&mut self, now: Duration) -> Vec<Step> {
+        self.looked = now;
         let left = &mut self.left;
+        let settled = self.heard.partition_point(|(since, _)| now >= *since + SETTLED);
+        for (_, frame) in self.heard.drain(..settled) {
+            *left.entry(frame).or_default() += 1;
+        }
         self.vlans.iter_mut().flat_map(|vlan| vlan.settle(now, left)).collect()
     }
 }
 
 impl Vlan {
-    fn new(table: PassingTable) -> Self {
+    fn new(since: Duration, table: PassingTable) -> Self {
         let (roles, waiting, taught) = (Vec::new(), VecDeque::new(), BTreeSet::new());
-        Self { table, roles, since: None, waiting, taught, runs: false }
+        Self { table, roles, since, waiting, taught, runs: false }
+    }
+
+    /// Whether this role belongs to the same move, and not to the next one.
+    fn goes_on_as(&self, role: PassingRole) -> bool {
+        let was = self.table.role;
+        was == role || (was, role) == (PassingRole::Heir, PassingRole::Holder)
     }
 
     /// What this host had to do with it when a worker saw a frame: by the image that the worker ran.
@@ -284,53 +268,48 @@ impl Vlan {
         roles.find(|(first, _)| *first <= image).map(|(_, role)| *role)
     }
 
-    fn digest(&self, frame: &[u8]) -> FrameDigest {
-        FrameDigest::of((&self.table.gateway_bridge, self.table.vid), frame)
+    fn digest(&self, side: Side, frame: &[u8]) -> FrameDigest {
+        FrameDigest::of((&self.table.gateway_bridge, self.table.vid), side, frame)
     }
 
-    /// Whether this host forwards it, so that nobody else will send what waits.
-    fn is_holder(&self) -> bool {
-        self.table.role == PassingRole::Holder && self.runs
+    /// The word for a frame that this host has left, while another one may wait for it.
+    fn name(&self, now: Duration, side: Side, frame: &[u8]) -> Option<FrameDigest> {
+        (now < self.since + STALE).then(|| self.digest(side, frame))
     }
 
-    fn see(&mut self, now: Duration, side: Side, frame: &[u8]) {
-        let digest = self.digest(frame);
-        let other = |waiting: &Waiting| waiting.digest == digest && waiting.side.completes(side);
-        if let Some(at) = self.waiting.iter().position(other) {
-            self.waiting.remove(at);
-        } else if self.waiting.len() < WAITING {
+    fn keep(&mut self, now: Duration, side: Side, frame: &[u8]) {
+        if self.waiting.len() < WAITING {
+            let digest = self.digest(side, frame);
             self.waiting.push_back(Waiting { side, digest, since: now, frame: frame.to_vec() });
         }
     }
 
-    fn settle(&mut self, now: Duration, left: &mut HashMap<FrameDigest, i32>) -> Vec<Step> {
-        let is_holder = self.is_holder();
+    /// Uses up the words for a frame that this host carries. One that goes to the fabric the old host may get a second
+    /// time, by its trunk.
+    fn count_carried(&self, left: &mut Left, from: Side, frame: &[u8]) {
+        *left.entry(self.digest(Side::Fabric, frame)).or_default() -= 1;
+        if from == Side::Bridge {
+            *left.entry(self.digest(Side::Bridge, frame)).or_default() -= 1;
+        }
+    }
+
+    fn settle(&mut self, now: Duration, left: &mut Left) -> Vec<Step> {
+        self.waiting.retain(|waiting| now < waiting.since + STALE);
         let mut steps = Vec::new();
-        while let Some(first) = self.waiting.front() {
-            let age = now.saturating_sub(first.since);
-            if age < SETTLED || !is_holder && age < STALE {
-                break;
-            }
-            let Some(Waiting { side, digest, since, frame }) = self.waiting.pop_front() else {
-                break;
-            };
-            // Before, the other sight may have been missed.
-            let is_sure = self.since.is_some_and(|all| since >= all + SETTLED);
-            if !is_holder || !is_sure || age >= STALE {
+        // Until then the old host may still take from the fabric what is sent there.
+        if self.table.role != PassingRole::Holder || !self.runs {
+            return steps;
+        }
+        for waiting in std::mem::take(&mut self.waiting) {
+            if left.get(&waiting.digest).is_none_or(|count| *count <= 0) {
+                self.waiting.push_back(waiting);
                 continue;
             }
-            match side {
-                Side::Bridge if self.table.proof == Proof::Word => {
-                    // Without that word, the old host has carried it.
-                    if let Some(count) = left.get_mut(&digest).filter(|count| **count > 0) {
-                        *count -= 1;
-                        steps.push(self.to_fabric(&frame));
-                    }
-                }
-                Side::Fabric => steps.push(Step::ToBridge(self.table.clone(), frame)),
-                Side::Bridge => steps.push(self.to_fabric(&frame)),
-                Side::Carried => {}
-            }
+            self.count_carried(left, waiting.side, &waiting.frame);
+            steps.push(match waiting.side {
+                Side::Bridge => self.to_fabric(&waiting.frame),
+                Side::Fabric => Step::ToBridge(self.table.clone(), waiting.frame),
+            });
         }
         steps
     }

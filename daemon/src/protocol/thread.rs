@@ -144,7 +144,7 @@ impl Thread {
         while !self.follow_orders() {
             self.follow_links();
             let frames = self.take_frames();
-            self.hand_over();
+            self.hand_over(self.clock.now());
             self.announce();
             self.follow_time();
             std::thread::sleep(if frames { NAP_BUSY } else { self.nap() });
@@ -189,7 +189,7 @@ impl Thread {
             self.install(*facts);
         }
         if runs {
-            self.passing.runs(self.clock.now());
+            self.passing.runs();
         }
         false
     }
@@ -386,7 +386,7 @@ impl Thread {
             self.act(now);
             self.lags.tick(now);
             self.act_for_lags(now);
-            // A frame whose other sight a worker may still have before it is not missing: it would be doubled.
+            // A later word may name a frame that a worker still has before it.
             let steps = self.passing.tick(met);
             self.carry(steps);
         }

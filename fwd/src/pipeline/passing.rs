@@ -52,10 +52,8 @@ impl<F: Frame> Egress<F> {
     #[cold]
     pub(super) fn tell_flooded(&mut self, image: &Image, frame: &F, parsed: &Parsed) {
         let word = parsed.class.word;
-        let by_tunnel = parsed.shape.has_own_port();
-        let seen = if by_tunnel { Seen::FloodedByTunnel } else { Seen::Flooded };
         let place = (word.fid(), word.member());
-        let seen = (seen, image.epoch());
+        let seen = (Seen::Flooded, image.epoch());
         self.protocol.passing(seen, place, (frame.bytes(), parsed.shape.pop()));
     }
 }

@@ -6,6 +6,7 @@ taken from a host alone. Numbered frames run both ways between a server on the s
 compute host, to all and to one station, and are looked at wherever they could be doubled.
 """
 
+import concurrent.futures
 import json
 import os
 import signal
@@ -14,7 +15,7 @@ import time
 from ..fabric import Fabric
 from ..gateway import Gateway
 from ..management import Management
-from ..netns import Lab, LabError, run, wait_until
+from ..netns import Lab, LabError, held_up, run, wait_until
 from ..tally import Place, Tally, Way
 from ..witness import Witness
 
@@ -237,6 +238,17 @@ class Pair:
         other = self.gateways[next(one for one in GATEWAYS if one != name)]
         other.cli("drain", name)
         return lambda: other.cli("undrain", name)
+
+    def drain_late(self, name):
+        """The same of a host whose worker gets a CPU only now and then, while the rest of it runs."""
+        worker = self.gateways[name].worker()
+        with concurrent.futures.ThreadPoolExecutor(1) as beside:
+            drain = beside.submit(self.drain, name)
+            while not drain.done():
+                with held_up(worker):
+                    time.sleep(0.08)
+                time.sleep(0.015)
+        return drain.result()
 
     def pause(self, name, seconds):
         """Stands still for a time, and goes on as if nothing had been."""

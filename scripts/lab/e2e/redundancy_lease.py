@@ -38,6 +38,7 @@ def run(report):
         pair.watch()
         steady(report, pair)
         planned(report, pair)
+        _late(report, pair)
         if FAULTS:
             _named(report, pair)
             _leaders(report, pair)
@@ -127,6 +128,17 @@ def planned(report, pair):
                                         check=False).returncode == 0, 30, 1)
     report.check(f"a drill lets {other} fail, and {name} takes over", drill and pair.forwarder() == name)
     pair.settle()
+
+
+def _late(report, pair):
+    """What the old host carries after the new one has stopped waiting for it must not be carried by both."""
+    for _ in range(10 if FAULTS else 1):
+        name = pair.forwarder()
+        try:
+            judge(report, f"{name}, whose worker is late: drained", play(pair, lambda: pair.drain_late(name)))
+        except PermissionError as error:
+            report.say(f"no drain of a host whose worker is late: {error}")
+            return
 
 
 @dataclasses.dataclass(frozen=True)

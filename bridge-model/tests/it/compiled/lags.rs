@@ -4,8 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bridge_model::compile::{
-    Class, Compiled, HostView, Leases, MemberRoute, Numbering, PassingRole, Proof, TaggedClasses,
-    compile,
+    Class, Compiled, HostView, Leases, MemberRoute, Numbering, PassingRole, TaggedClasses, compile,
 };
 use bridge_model::lacp::{Mode, Rate};
 use bridge_model::reason::DropReason;
@@ -100,13 +99,11 @@ fn passing() -> Leases {
 fn a_vlan_passes_by_all_links_of_an_aggregation_in_mode_lease_too() {
     let view = HostView { leases: Some(passing()), ..here(true) };
     let mut site = site("");
-    for (mode, proof) in
-        [(RedundancyMode::Lease, Proof::Sight), (RedundancyMode::Mlag, Proof::Word)]
-    {
+    for mode in [RedundancyMode::Lease, RedundancyMode::Mlag] {
         site.gateway_bridges.get_mut("gw").unwrap().mode = mode;
         let tables = compiled(&site, &view).tables;
         let [table] = &tables.passing[..] else { panic!("{:?}", tables.passing) };
-        assert_eq!((table.role, table.proof), (PassingRole::Holder, proof));
+        assert_eq!(table.role, PassingRole::Holder);
         assert_eq!(table.interfaces, [InterfaceId(2), InterfaceId(1)]);
     }
 }

@@ -14,7 +14,6 @@ const MACHINE: [u8; 6] = [2, 0, 0, 0, 0, 2];
 fn table(role: PassingRole) -> PassingTable {
     PassingTable {
         gateway_bridge: "gw".parse().unwrap(),
-        proof: Proof::Sight,
         fid: FID,
         member: SEGMENT,
         segment: SegmentId(1),
@@ -39,32 +38,26 @@ struct Host {
     passing: Passing,
     now: Duration,
     image: Epoch,
-    proof: Proof,
 }
 
 impl Host {
     /// All workers have just begun to run tables with this role.
     fn new(role: PassingRole) -> Self {
-        Self::with(Proof::Sight, role)
-    }
-
-    fn with(proof: Proof, role: PassingRole) -> Self {
         let (passing, now) = (Passing::default(), Duration::from_secs(1));
-        let mut host = Self { passing, now, image: Epoch(0), proof };
+        let mut host = Self { passing, now, image: Epoch(0) };
         host.becomes(role);
         host
     }
 
     fn becomes(&mut self, role: PassingRole) {
         assert_eq!(self.is_told(role), []);
-        self.passing.runs(self.now);
+        self.passing.runs();
     }
 
     /// Of the tables of another image.
     fn is_told(&mut self, role: PassingRole) -> Vec<Step> {
         self.image = Epoch(self.image.0 + 1);
-        let table = PassingTable { proof: self.proof, ..table(role) };
-        self.passing.configure(self.now, (self.image, &[table]))
+        self.passing.configure(self.now, (self.image, &[table(role)]))
     }
 
     fn sees(&mut self, seen: Seen, member: MemberId, frame: &[u8]) -> Vec<Step> {
@@ -81,67 +74,86 @@ impl Host {
         self.sees(Seen::Standby(TRUNK), MemberId(0), &tagged(frame))
     }
 
+    fn in_bridge(&mut self, frame: &[u8]) {
+        assert_eq!(self.sees(Seen::Flooded, GUEST, frame), []);
+    }
+
+    fn hears(&mut self, other: &mut Self) {
+        self.passing.hear(self.now, &other.passing.take_left());
+    }
+
     fn after(&mut self, time: Duration) -> Vec<Step> {
         self.now += time;
         self.passing.tick(self.now)
     }
 }
 
-#[test]
-fn what_was_seen_on_both_sides_was_carried_and_what_was_seen_on_one_goes_to_the_other() {
-    let mut heir = Host::new(PassingRole::Heir);
-    heir.after(SETTLED);
-    let [up, down, left_up, left_down] = [1, 2, 3, 4].map(|n| frame(BROADCAST, MACHINE, n));
-    // Either sight may come first.
-    heir.sees(Seen::FloodedByTunnel, GUEST, &up);
-    heir.on_trunk(&up);
-    heir.sees(Seen::FloodedByTunnel, SEGMENT, &down);
-    heir.on_trunk(&down);
-    heir.sees(Seen::Flooded, GUEST, &left_up);
-    heir.on_trunk(&left_down);
-    assert_eq!(heir.after(SETTLED), [], "another host forwards");
+fn heir_and_leaver() -> (Host, Host) {
+    (Host::new(PassingRole::Heir), Host::new(PassingRole::Leaver))
+}
 
-    heir.becomes(PassingRole::Holder);
-
-    let expected = [
-        Step::ToFabric(table(PassingRole::Holder), tagged(&left_up)[..19].to_vec()),
-        Step::ToBridge(table(PassingRole::Holder), [&left_down[..], &[0; 4]].concat()),
-    ];
-    assert_eq!(heir.after(Duration::ZERO), expected);
-    assert_eq!(heir.after(SETTLED), [], "once");
+fn to_fabric(frame: &[u8]) -> Step {
+    Step::ToFabric(table(PassingRole::Holder), tagged(frame)[..19].to_vec())
 }
 
 #[test]
-fn a_frame_waits_for_its_other_sight_also_after_the_host_has_begun_to_forward() {
-    let mut heir = Host::new(PassingRole::Heir);
-    heir.after(SETTLED);
-    let carried = frame(BROADCAST, SERVER, 1);
+fn what_the_old_host_has_left_and_the_new_one_has_kept_goes_to_the_other_side_once() {
+    let (mut heir, mut leaver) = heir_and_leaver();
+    let [carried, up, down, own] = [1, 2, 3, 4].map(|n| frame(BROADCAST, MACHINE, n));
+    heir.in_bridge(&carried);
     heir.on_trunk(&carried);
+    for host in [&mut heir, &mut leaver] {
+        host.in_bridge(&up);
+        host.on_trunk(&down);
+    }
+    leaver.in_bridge(&own);
+    heir.hears(&mut leaver);
+    assert_eq!(heir.after(SETTLED), [], "it may not forward yet");
+
     heir.becomes(PassingRole::Holder);
-    assert_eq!(heir.after(SETTLED.saturating_sub(MS)), []);
-    heir.sees(Seen::FloodedByTunnel, SEGMENT, &carried);
-    assert_eq!(heir.after(STALE), []);
+    heir.in_bridge(&own);
+
+    let to_bridge = Step::ToBridge(table(PassingRole::Holder), [&down[..], &[0; 4]].concat());
+    assert_eq!(heir.after(SETTLED), [to_fabric(&up), to_bridge]);
+    assert_eq!(heir.after(SETTLED), []);
 }
 
 #[test]
-fn what_may_have_been_missed_is_never_sent_twice() {
+fn what_an_old_host_carries_late_does_not_come_back_from_the_fabric() {
     let mut heir = Host::new(PassingRole::Heir);
-    let early = frame(BROADCAST, SERVER, 1);
-    heir.on_trunk(&early);
-    heir.after(SETTLED);
-    heir.on_trunk(&frame(BROADCAST, SERVER, 2));
-    let late = frame(BROADCAST, SERVER, 3);
-    let missed = Sight { seen: Seen::Standby(TRUNK), image: heir.image, missed: true };
-    assert_eq!(heir.passing.take(heir.now, missed, (FID, SEGMENT), &tagged(&late)), []);
+    heir.after(100 * MS);
+    // It went through the bridge before this host watched.
+    heir.on_trunk(&frame(BROADCAST, MACHINE, 1));
     heir.becomes(PassingRole::Holder);
-    assert_eq!(heir.after(SETTLED), [], "the other sight may be among what was missed");
+    assert_eq!(heir.after(100 * MS), []);
+}
 
-    heir.becomes(PassingRole::Heir);
-    heir.after(SETTLED);
-    heir.on_trunk(&frame(BROADCAST, SERVER, 4));
-    heir.now += STALE;
-    heir.becomes(PassingRole::Holder);
-    assert_eq!(heir.after(Duration::ZERO), [], "nobody waits for it any more");
+#[test]
+fn a_frame_waits_for_a_late_word_but_not_for_ever() {
+    let late = frame(BROADCAST, MACHINE, 1);
+    for (delay, sent) in [(STALE / 2, vec![to_fabric(&late)]), (STALE, Vec::new())] {
+        let (mut heir, mut leaver) = heir_and_leaver();
+        heir.in_bridge(&late);
+        leaver.in_bridge(&late);
+        heir.becomes(PassingRole::Holder);
+        assert_eq!(heir.after(delay), []);
+        heir.hears(&mut leaver);
+        assert_eq!(heir.after(SETTLED), sent);
+        assert_eq!(heir.passing.due(), None);
+    }
+}
+
+#[test]
+fn the_old_host_names_frames_for_a_while_after_each_move() {
+    let mut host = Host::new(PassingRole::Holder);
+    host.now += STALE;
+    host.becomes(PassingRole::Leaver);
+    host.in_bridge(&frame(BROADCAST, MACHINE, 1));
+    host.sees(Seen::Flooded, SEGMENT, &frame(BROADCAST, SERVER, 2));
+    assert_eq!(host.passing.take_left().len(), 1, "what is in the bridge from there was carried");
+    host.now += STALE;
+    host.in_bridge(&frame(BROADCAST, MACHINE, 3));
+    assert_eq!(host.passing.take_left(), []);
 }
 
 #[test]
@@ -164,84 +176,48 @@ fn a_frame_for_one_station_goes_on_at_once_by_the_host_that_has_it() {
 
 #[test]
 fn frames_of_other_vlans_and_domains_are_none_of_it() {
-    let mut heir = Host::new(PassingRole::Heir);
-    heir.after(SETTLED);
+    let mut leaver = Host::new(PassingRole::Leaver);
     let mut other = tagged(&frame(BROADCAST, SERVER, 1));
     other[15] = 101;
-    heir.sees(Seen::Standby(TRUNK), SEGMENT, &other);
-    heir.sees(Seen::Standby(InterfaceId(9)), SEGMENT, &tagged(&frame(BROADCAST, SERVER, 2)));
-    heir.sees(Seen::Standby(TRUNK), SEGMENT, &[0xff; 13]);
-    heir.passing.take(
-        heir.now,
-        Sight { seen: Seen::Flooded, image: heir.image, missed: false },
-        (Fid(8), GUEST),
-        &frame(BROADCAST, SERVER, 3),
-    );
-    heir.becomes(PassingRole::Holder);
-    assert_eq!(heir.after(SETTLED), []);
+    leaver.sees(Seen::Standby(TRUNK), SEGMENT, &other);
+    leaver.sees(Seen::Standby(InterfaceId(9)), SEGMENT, &tagged(&frame(BROADCAST, SERVER, 2)));
+    leaver.sees(Seen::Standby(TRUNK), SEGMENT, &[0xff; 13]);
+    let sight = Sight { seen: Seen::Flooded, image: leaver.image, missed: false };
+    leaver.passing.take(leaver.now, sight, (Fid(8), GUEST), &frame(BROADCAST, SERVER, 3));
+    assert_eq!(leaver.passing.take_left(), []);
 }
 
 #[test]
 fn what_a_worker_has_carried_counts_as_carried_whatever_this_side_knows_of_its_image() {
-    let mut heir = Host::new(PassingRole::Heir);
-    heir.after(SETTLED);
+    let (mut heir, mut leaver) = heir_and_leaver();
     let [carried, left] = [1, 2].map(|number| frame(BROADCAST, MACHINE, number));
+    leaver.in_bridge(&carried);
+    leaver.in_bridge(&left);
+    heir.hears(&mut leaver);
     let (old, new) = (heir.image, Epoch(heir.image.0 + 1));
     // One worker forwards the VLAN already, another one not yet.
-    heir.sees_in(new, Seen::FloodedByTunnel, GUEST, &carried);
+    heir.sees_in(new, Seen::Flooded, GUEST, &carried);
     heir.is_told(PassingRole::Holder);
-    heir.sees_in(old, Seen::FloodedByTunnel, GUEST, &left);
-    heir.passing.runs(heir.now);
-    assert_eq!(
-        heir.after(SETTLED),
-        [Step::ToFabric(table(PassingRole::Holder), tagged(&left)[..19].to_vec())]
-    );
-}
-
-#[test]
-fn of_an_aggregation_the_old_host_says_what_it_has_left() {
-    let [carried, left, late, own] = [1, 2, 3, 4].map(|n| frame(BROADCAST, MACHINE, n));
-    let mut heir = Host::with(Proof::Word, PassingRole::Heir);
-    heir.after(SETTLED);
-    heir.sees(Seen::FloodedByTunnel, GUEST, &carried);
-
-    let mut leaver = Host::with(Proof::Word, PassingRole::Leaver);
-    for frame in [&left, &late, &own] {
-        leaver.sees(Seen::FloodedByTunnel, GUEST, frame);
-    }
-    leaver.sees(Seen::Flooded, SEGMENT, &frame(BROADCAST, SERVER, 9));
-    let told = leaver.passing.take_left();
-    assert_eq!(told.len(), 3, "what came from the fabric it has carried");
-
-    heir.sees(Seen::FloodedByTunnel, GUEST, &left);
-    heir.passing.hear(&told);
-    heir.sees(Seen::FloodedByTunnel, GUEST, &late);
-    heir.becomes(PassingRole::Holder);
-    heir.sees(Seen::FloodedByTunnel, GUEST, &own);
-
-    let expected = [left, late].map(|frame| {
-        let table = PassingTable { proof: Proof::Word, ..table(PassingRole::Holder) };
-        Step::ToFabric(table, tagged(&frame)[..19].to_vec())
-    });
-    assert_eq!(heir.after(SETTLED), expected);
-    assert_eq!(heir.after(STALE), [], "once");
-
-    leaver.now += STALE;
-    leaver.sees(Seen::FloodedByTunnel, GUEST, &frame(BROADCAST, MACHINE, 5));
-    assert_eq!(leaver.passing.take_left(), [], "by now another host forwards");
+    heir.sees_in(old, Seen::Flooded, GUEST, &left);
+    heir.passing.runs();
+    assert_eq!(heir.after(SETTLED), [to_fabric(&left)]);
 }
 
 #[test]
 fn equal_frames_are_counted_and_not_taken_for_each_other() {
-    let same = frame(BROADCAST, MACHINE, 1);
-    let mut heir = Host::with(Proof::Word, PassingRole::Heir);
-    heir.after(SETTLED);
-    // The old host has carried the first, and this one carries the second.
-    heir.sees(Seen::FloodedByTunnel, GUEST, &same);
-    let mut leaver = Host::with(Proof::Word, PassingRole::Leaver);
-    leaver.sees(Seen::FloodedByTunnel, GUEST, &same);
-    heir.passing.hear(&leaver.passing.take_left());
-    heir.becomes(PassingRole::Holder);
-    heir.sees(Seen::FloodedByTunnel, GUEST, &same);
-    assert_eq!(heir.after(SETTLED), []);
+    let [same, other] = [1, 2].map(|number| frame(BROADCAST, MACHINE, number));
+    for (missed, told) in [(false, &same), (true, &other)] {
+        // The old host has carried the first, and this one carries the second. Each sees the other's twice.
+        let (mut heir, mut leaver) = heir_and_leaver();
+        for host in [&mut heir, &mut leaver] {
+            host.in_bridge(&same);
+            host.on_trunk(&same);
+        }
+        heir.becomes(PassingRole::Holder);
+        heir.hears(&mut leaver);
+        assert_eq!(heir.after(MS), [], "the word is ahead of the worker");
+        let sight = Sight { seen: Seen::Flooded, image: heir.image, missed };
+        heir.passing.take(heir.now, sight, (FID, GUEST), told);
+        assert_eq!(heir.after(SETTLED), []);
+    }
 }
