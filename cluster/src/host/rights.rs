@@ -155,7 +155,9 @@ impl Feeder {
             self.known.is_told = true;
             self.leases.tell(Order::Committed(state.rights.clone()));
         }
+        // The key is read from disk, where others would look for it in vain at every turn.
         if !self.known.has_begun
+            && state.members.get(self.me).is_some_and(|member| member.role.may_vote())
             && let Some(key) = self.shared.trust().and_then(|trust| trust.pulse_key())
         {
             let (me, incarnation) = (self.me, Incarnation(begun));
@@ -214,7 +216,7 @@ impl Feeder {
             self.shared.tell_failed(overview.committed, &overview.failed);
             overview.failed.clone()
         } else {
-            let by_others = |epoch| self.shared.failed_by_others(epoch);
+            let by_others = |epoch| self.shared.failed_by_others(epoch, &self.known.failed);
             self.known.epoch.map_or_else(Failed::default, by_others)
         };
         if failed == self.known.failed {

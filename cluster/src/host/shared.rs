@@ -337,16 +337,9 @@ impl Shared {
         }
     }
 
-    /// The same as any other member says.
-    pub(super) fn failed_by_others(&self, epoch: Epoch) -> Failed {
-        let reports = self.reports.lock();
-        let said = reports.values().map(|(report, _)| &report.failed);
-        let mut all = Failed::default();
-        for (_, failed) in said.filter(|(of, _)| *of == epoch) {
-            all.members.extend(&failed.members);
-            all.trunks.extend(&failed.trunks);
-        }
-        all
+    /// The same as any other member says, to one that has `known` so much.
+    pub(super) fn failed_by_others(&self, epoch: Epoch, known: &Failed) -> Failed {
+        known.as_told(epoch, self.reports.lock().values().map(|(report, _)| &report.failed))
     }
 
     pub(super) fn hear(&self, from: NodeId, report: Report) {

@@ -60,6 +60,24 @@ pub struct Failed {
     pub trunks: BTreeSet<(NodeId, u16)>,
 }
 
+impl Failed {
+    /// What has failed in `epoch` by the `reports` of others. Who is in a later one says nothing of this one any more, so
+    /// what was known stays: else frames would go to the failed host again until the log brings that epoch here.
+    pub(crate) fn as_told<'a>(
+        &self,
+        epoch: Epoch,
+        reports: impl Iterator<Item = &'a (Epoch, Self)>,
+    ) -> Self {
+        let mut all = Self::default();
+        for (of, told) in reports.filter(|(of, _)| *of >= epoch) {
+            let failed = if *of == epoch { told } else { self };
+            all.members.extend(&failed.members);
+            all.trunks.extend(&failed.trunks);
+        }
+        all
+    }
+}
+
 /// What the thread is told.
 pub enum Order {
     /// Who obeys from now on.
@@ -171,5 +189,20 @@ impl Leases {
     /// How things look.
     pub fn overview(&self) -> Arc<Overview> {
         Arc::clone(&self.0.overview.lock())
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_failure_is_not_over_because_others_are_an_epoch_ahead() {
+        let known = Failed { trunks: [(NodeId(2), 0)].into(), ..Failed::default() };
+        let none = Failed::default();
+        assert_eq!(none.as_told(Epoch(7), [(Epoch(7), known.clone())].iter()), known);
+        assert_eq!(known.as_told(Epoch(7), [(Epoch(8), none.clone())].iter()), known);
+        assert_eq!(known.as_told(Epoch(7), [(Epoch(7), none.clone())].iter()), none);
+        assert_eq!(known.as_told(Epoch(8), [(Epoch(7), known.clone())].iter()), none);
     }
 }

@@ -157,7 +157,9 @@ impl Thread {
             sources.map(|source| PollFd::new(source, PollFlags::POLLIN)).collect();
         // Interrupted or not: everything is looked at afterwards.
         let _ = ppoll(&mut sources, Some(TimeSpec::from_duration(left)), None);
-        self.desk.ordered.hush();
+        if sources.first().is_some_and(|bell| bell.any() != Some(false)) {
+            self.desk.ordered.hush();
+        }
     }
 
     /// Opens the socket, once there is something to say.
