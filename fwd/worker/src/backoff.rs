@@ -1,6 +1,6 @@
 //! What a worker does when there is nothing to do.
 
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 /// Whether a worker has its core for itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,6 +28,14 @@ const NAPS_TO_DOUBLE: u32 = 512;
 /// The longest nap, after some 150 ms without a frame.
 const LONGEST: Duration = Duration::from_micros(160);
 
+/// A worker that gets its core back later than this after a nap has it in common with somebody who is busy.
+const KEPT_WAITING: Duration = Duration::from_millis(1);
+
+/// From then on it sleeps as soon as nothing is there, for this long, [`CROWDED_NAPS`] times. To poll and wake in vain
+/// would use up its share of the core, and the scheduler would have it wait for tens of milliseconds when frames come.
+const CROWDED_NAP: Duration = Duration::from_micros(500);
+const CROWDED_NAPS: u32 = 256;
+
 /// How long to sleep after so many naps in a row.
 fn nap(naps: u32) -> Duration {
     let doubled = (naps / NAPS_TO_DOUBLE).min(u32::BITS - 1);
@@ -39,6 +47,8 @@ fn nap(naps: u32) -> Duration {
 pub(crate) struct Backoff {
     sharing: Sharing,
     empty: u32,
+    /// How many of [`CROWDED_NAPS`] are left.
+    crowded: u32,
 }
 
 impl Backoff {
@@ -47,7 +57,7 @@ impl Backoff {
             // By default the kernel adds up to 50 us to every sleep to save wake-ups.
             rte_rs::sleep_precisely();
         }
-        Self { sharing, empty: 0 }
+        Self { sharing, empty: 0, crowded: 0 }
     }
 
     /// Called after every turn. True if it slept.
@@ -58,22 +68,52 @@ impl Backoff {
             return false;
         }
         self.empty = self.empty.saturating_add(1);
+        let Some(nap) = self.next_nap() else {
+            std::hint::spin_loop();
+            return false;
+        };
+        #[expect(
+            clippy::disallowed_methods,
+            reason = "the worker's own clock, off the packet path"
+        )]
+        let begin = Instant::now();
+        std::thread::sleep(nap);
+        self.woke(begin.elapsed().saturating_sub(nap));
+        true
+    }
+
+    #[inline]
+    fn next_nap(&self) -> Option<Duration> {
         match self.sharing {
-            Sharing::Shared if self.empty >= PATIENCE => {
-                std::thread::sleep(nap(self.empty - PATIENCE));
-                true
-            }
-            Sharing::Shared | Sharing::Dedicated => {
-                std::hint::spin_loop();
-                false
-            }
+            Sharing::Dedicated => None,
+            Sharing::Shared if self.crowded > 0 => Some(CROWDED_NAP),
+            Sharing::Shared => self.empty.checked_sub(PATIENCE).map(nap),
         }
+    }
+
+    fn woke(&mut self, late: Duration) {
+        self.crowded =
+            if late >= KEPT_WAITING { CROWDED_NAPS } else { self.crowded.saturating_sub(1) };
     }
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_worker_that_had_to_wait_for_its_core_leaves_it_to_others_for_a_while() {
+        let mut backoff = Backoff::new(Sharing::Shared);
+        backoff.woke(KEPT_WAITING / 2);
+        assert_eq!(backoff.next_nap(), None);
+        backoff.woke(KEPT_WAITING);
+        assert!(!backoff.turn(true), "frames that are there do not wait");
+        for _ in 0..CROWDED_NAPS {
+            assert_eq!(backoff.next_nap(), Some(CROWDED_NAP));
+            backoff.woke(Duration::ZERO);
+        }
+        assert_eq!(backoff.next_nap(), None);
+    }
 
     #[test]
     fn naps_grow_while_nothing_comes_and_have_an_end() {
