@@ -377,15 +377,12 @@ impl Keeper {
     /// What an image with these leases needs for a trunk to forward: nothing where it has no VID to bring to a
     /// bridge, so that data may pass to other trunks.
     fn need(&self, leases: &Leases, cell: Cell, trunk: &TrunkPort) -> Need {
-        let open = leases.open.get(&trunk.gateway_bridge);
-        let carried = |vid: &_| trunk.allowed.as_ref().is_none_or(|allowed| allowed.contains(*vid));
-        let claimed = |id: GateId| {
-            let gate = leases.rights.gates().get(id.index())?;
-            Some((id, self.claim(&leases.rights, &leases.hosts, gate)))
-        };
-        let gates = open.into_iter().flat_map(VlanSet::iter).filter(carried);
-        let gates = gates.filter_map(|vid| leases.rights.gate(&trunk.gateway_bridge, vid));
-        let (epoch, gates) = (leases.rights.epoch(), gates.filter_map(claimed).collect());
+        let open = leases.open.get(&trunk.gateway_bridge).cloned().unwrap_or_default();
+        let open = open.intersection(trunk.allowed.as_ref().unwrap_or(&open));
+        let gates = leases.rights.gates_of(&trunk.gateway_bridge);
+        let gates = gates.filter(|(_, _, vids)| !vids.intersection(&open).is_empty());
+        let gates = gates.map(|(id, gate, _)| (id, self.claim(&leases.rights, &leases.hosts, gate)));
+        let (epoch, gates) = (leases.rights.epoch(), gates.collect());
         Need { cell, epoch, gates }
     }
 
@@ -433,16 +430,11 @@ fn cell(topology: &Topology, interface: InterfaceId, trunk: &TrunkPort) -> Cell 
 }
 
 /// The VIDs whose gates satisfy `test`, by gateway bridge.
-fn open(rights: &Rights, test: impl Fn(GateId, &right::Gate) -> bool) -> BTreeMap<Name, VlanSet> {
-    let gates = (0..).map(GateId).zip(rights.gates());
-    let gates: BTreeSet<GateId> =
-        gates.filter(|(id, gate)| test(*id, gate)).map(|(id, _)| id).collect();
-    let mut open = BTreeMap::new();
-    for (segment, table) in &rights.term().segments {
-        let is_open = |vid| rights.gate(segment, vid).is_some_and(|gate| gates.contains(&gate));
-        let vids: VlanSet = table.iter().map(|(vid, _)| vid).filter(|vid| is_open(*vid)).collect();
-        if !vids.is_empty() {
-            open.insert(segment.clone(), vids);
+fn open(rights: &Rights, mut test: impl FnMut(GateId, &right::Gate) -> bool) -> BTreeMap<Name, VlanSet> {
+    let mut open: BTreeMap<Name, VlanSet> = BTreeMap::new();
+    for segment in rights.term().segments.keys() {
+        for (_, _, vids) in rights.gates_of(segment).filter(|(id, gate, _)| test(*id, gate)) {
+            open.entry(segment.clone()).or_default().add(vids);
         }
     }
     open

@@ -6,6 +6,7 @@ use arrayvec::ArrayVec;
 
 use super::{Epoch, Incarnation};
 use crate::replicated::NodeId;
+use crate::topology::VlanSet;
 use crate::types::{Name, VlanId};
 
 /// The most guards that there are.
@@ -227,38 +228,24 @@ pub struct Rights {
     term: Term,
     previous: Option<Term>,
     gates: Vec<Gate>,
-    of_vid: BTreeMap<Name, Box<[Option<GateId>]>>,
+    /// Those of each gate. A takeover works on these sets, and so takes as long for every VID as for one.
+    vids: Vec<VlanSet>,
 }
 
 impl Rights {
     /// Of a term and the one before it, whose number has to be one less.
     pub fn new(term: Term, previous: Option<Term>) -> Self {
         let previous = previous.filter(|previous| previous.epoch.next() == term.epoch);
-        let (mut gates, mut of_vid) = (Vec::new(), BTreeMap::new());
+        let mut gates: BTreeMap<Gate, VlanSet> = BTreeMap::new();
         for (segment, (name, table)) in (0..).zip(&term.segments) {
             let before = previous.as_ref().and_then(|term| term.segments.get(name));
-            // Numbers are in the order of the lines, so these pairs are in that of the gates.
-            let pair = |vid| Some((before.and_then(|table| table.number(vid)), table.number(vid)?));
-            let pairs: BTreeSet<(Option<u8>, u8)> = VlanId::all().filter_map(pair).collect();
-            let first = gates.len();
-            let line = |table: &Table, number: u8| table.lines.get(usize::from(number)).copied();
-            gates.extend(pairs.iter().filter_map(|(was, now)| {
-                let was = before.zip(*was).and_then(|(table, was)| line(table, was));
-                Some(Gate { segment, was, line: line(table, *now)? })
-            }));
-            let ids: BTreeMap<(Option<u8>, u8), GateId> = pairs
-                .into_iter()
-                .zip(first..)
-                .filter_map(|(pair, at)| Some((pair, GateId(u16::try_from(at).ok()?))))
-                .collect();
-            let mut numbers = vec![None; usize::from(VlanId::MAX) + 1].into_boxed_slice();
-            for vid in VlanId::all() {
-                numbers[usize::from(vid.get())] =
-                    pair(vid).and_then(|pair| ids.get(&pair).copied());
+            for (vid, line) in table.iter() {
+                let was = before.and_then(|table| table.line(vid));
+                gates.entry(Gate { segment, was, line }).or_default().insert(vid);
             }
-            of_vid.insert(name.clone(), numbers);
         }
-        Self { term, previous, gates, of_vid }
+        let (gates, vids) = gates.into_iter().unzip();
+        Self { term, previous, gates, vids }
     }
 
     /// What holds now.
@@ -283,7 +270,15 @@ impl Rights {
 
     /// The gate of a VID of a segment; `None`: nobody may forward it.
     pub fn gate(&self, segment: &Name, vid: VlanId) -> Option<GateId> {
-        self.of_vid.get(segment)?.get(usize::from(vid.get())).copied().flatten()
+        self.gates_of(segment).find_map(|(id, _, vids)| vids.contains(vid).then_some(id))
+    }
+
+    /// The gates of a segment, each with its number and its VIDs.
+    pub fn gates_of(&self, segment: &Name) -> impl Iterator<Item = (GateId, &Gate, &VlanSet)> {
+        let place = self.term.segments.keys().position(|name| name == segment);
+        let all = (0..=u16::MAX).map(GateId).zip(&self.gates).zip(&self.vids);
+        let all = all.map(|((id, gate), vids)| (id, gate, vids));
+        all.filter(move |(_, gate, _)| Some(usize::from(gate.segment)) == place)
     }
 
     /// The term of this number, of the two that are known.

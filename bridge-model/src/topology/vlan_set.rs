@@ -44,6 +44,18 @@ impl VlanSet {
         }
     }
 
+    /// The members that another set has, too.
+    #[must_use]
+    pub fn intersection(&self, other: &Self) -> Self {
+        Self(Box::new(std::array::from_fn(|word| self.0[word] & other.0[word])))
+    }
+
+    /// The members that another set does not have.
+    #[must_use]
+    pub fn difference(&self, other: &Self) -> Self {
+        Self(Box::new(std::array::from_fn(|word| self.0[word] & !other.0[word])))
+    }
+
     /// Keeps only members that satisfy `test`.
     pub fn retain(&mut self, mut test: impl FnMut(VlanId) -> bool) {
         for (word, first) in self.0.iter_mut().zip((0..).step_by(usize::from(WORD))) {
@@ -167,6 +179,9 @@ mod tests {
             let mut both = one.clone();
             both.add(&all);
             assert_eq!(both, all);
+            let others = all.difference(&one);
+            assert!(others.len() == 4093 && others.intersection(&one).is_empty(), "{vid}");
+            assert_eq!(all.intersection(&one), one);
         }
     }
 }

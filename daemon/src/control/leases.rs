@@ -141,12 +141,9 @@ impl Control {
 /// The VIDs that are forwarded now and were not before.
 fn opened(before: Option<&Leases>, after: Option<&Leases>) -> Vids {
     let Some(after) = after else { return Vids::new() };
-    let was_open = |gateway: &Name, vid| {
-        let before = before.and_then(|before| before.open.get(gateway));
-        before.is_some_and(|before| before.contains(vid))
-    };
     let new = |(gateway, vids): (&Name, &VlanSet)| {
-        let vids: VlanSet = vids.iter().filter(|vid| !was_open(gateway, *vid)).collect();
+        let was_open = before.and_then(|before| before.open.get(gateway));
+        let vids = was_open.map_or_else(|| vids.clone(), |was_open| vids.difference(was_open));
         (!vids.is_empty()).then(|| (gateway.clone(), vids))
     };
     after.open.iter().filter_map(new).collect()

@@ -16,12 +16,12 @@ use std::time::Duration;
 use bridge_model::compile::Leases;
 use bridge_model::handover::FrameDigest;
 use bridge_model::replicated::NodeId;
-use bridge_model::right::{self, Gate, GateId, Rights, Table};
+use bridge_model::right::{self, Gate, GateId, Rights};
 use bridge_model::topology::VlanSet;
-use bridge_model::types::{Name, VlanId};
+use bridge_model::types::Name;
 use cluster::leases::Order;
 
-use super::{Keeper, State, duration, ticks};
+use super::{Keeper, State, duration, open, ticks};
 
 /// How long the heir watches before the old host stops: more than a frame may be under way.
 const WATCH: Duration = Duration::from_millis(40);
@@ -54,24 +54,15 @@ pub(super) struct Passing {
 impl Passing {
     /// What `rights` give to another host but that of one that is `gone`, if anything.
     pub(super) fn new(rights: &Rights, gone: &BTreeSet<NodeId>) -> Option<Self> {
-        let before = rights.previous().filter(|term| term.is_guarded())?;
+        rights.previous().filter(|term| term.is_guarded())?;
         let (mut leavers, mut heirs) = (BTreeSet::new(), BTreeSet::new());
-        let mut passes = |was: &Table, now: &Table, vid: VlanId| {
-            let hosts = was.line(vid).zip(now.line(vid));
-            let hosts = hosts.map(|(was, now)| (was.designated, now.designated));
-            let hosts = hosts.filter(|(was, now)| was != now && !gone.contains(was));
-            leavers.extend(hosts.map(|(was, _)| was));
-            heirs.extend(hosts.map(|(_, now)| now));
-            hosts.is_some()
-        };
-        let mut vids = BTreeMap::new();
-        for (gateway, now) in &rights.term().segments {
-            let Some(was) = before.segments.get(gateway) else { continue };
-            let passing: VlanSet = VlanId::all().filter(|vid| passes(was, now, *vid)).collect();
-            if !passing.is_empty() {
-                vids.insert(gateway.clone(), passing);
-            }
-        }
+        let vids = open(rights, |_, gate| {
+            let (was, now) = (gate.was.map(|was| was.designated), gate.line.designated);
+            let leaver = was.filter(|was| *was != now && !gone.contains(was));
+            leavers.extend(leaver);
+            heirs.extend(leaver.map(|_| now));
+            leaver.is_some()
+        });
         let (epoch, watched) = (rights.epoch(), None);
         let new = Self { epoch, vids, leavers, heirs, begin: 0, end: 0, watched };
         (!new.vids.is_empty()).then_some(new)
@@ -119,7 +110,7 @@ impl Keeper {
         {
             passing.vids.retain(|gateway, vids| {
                 let open = running.open.get(gateway);
-                *vids = vids.iter().filter(|vid| open.is_some_and(|o| o.contains(*vid))).collect();
+                *vids = open.map(|open| open.intersection(vids)).unwrap_or_default();
                 !vids.is_empty()
             });
         }

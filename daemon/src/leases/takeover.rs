@@ -1,11 +1,8 @@
 //! How long a gate was nobody's: from the last sign of the host before until workers forward by it.
 
-use std::collections::BTreeMap;
-
 use bridge_model::compile::Leases;
 use bridge_model::replicated::WallTime;
-use bridge_model::right::GateId;
-use bridge_model::topology::{Topology, VlanSet};
+use bridge_model::topology::Topology;
 
 use super::{Keeper, duration};
 use crate::convergence::Takeover;
@@ -29,12 +26,10 @@ impl Keeper {
             return takeovers;
         }
         for (gateway, open) in &leases.open {
-            let mut by_gate: BTreeMap<GateId, VlanSet> = BTreeMap::new();
-            for vid in topology.linked_vids(gateway).iter().filter(|vid| open.contains(*vid)) {
-                let gate = leases.rights.gate(gateway, vid);
-                by_gate.entry(gate.unwrap_or_default()).or_default().insert(vid);
-            }
-            for (gate, vids) in by_gate {
+            let linked = topology.linked_vids(gateway).intersection(open);
+            let gates = leases.rights.gates_of(gateway);
+            let gates = gates.map(|(gate, _, vids)| (gate, vids.intersection(&linked)));
+            for (gate, vids) in gates.filter(|(_, vids)| !vids.is_empty()) {
                 let Some((succession, since)) = successions.get(&(epoch, gate)) else { continue };
                 self.state.lock().successions.remove(&(epoch, gate));
                 let Some(from) = names.get(&succession.from).cloned() else { continue };
