@@ -70,6 +70,7 @@ class Tally:
         self._sent = array.array("q")
         self._arrived = {way: array.array("q") for way in ways}
         self._counts = {(way, place): bytearray() for way in ways for place in places}
+        self._room = 0
         self._newest = {}
         self.overruns = {}  # place: frames that the sniffer itself has lost
         self.mistagged = {}  # (place, VID): frames
@@ -118,10 +119,7 @@ class Tally:
     def _add(self, place, stream, vid, number, stamp):
         if place == SENT:
             self._sent.append(stamp)
-            for counts in self._counts.values():
-                counts.append(0)
-            for arrived in self._arrived.values():
-                arrived.append(0)
+            self._make_room(number)
             return
         if place == OVERRUN:
             name = self._names[stamp]
@@ -130,11 +128,19 @@ class Tally:
         way, name = self._way_names[stream], self._names[place]
         if vid != self.places[name].vid:
             self.mistagged[name, vid] = self.mistagged.get((name, vid), 0) + 1
+        self._make_room(number)
         counts = self._counts[way, name]
         counts[number] = min(counts[number] + 1, 255)
         self._newest[way, name] = max(number, self._newest.get((way, name), 0))
         if name == self.ways[way].sink and not self._arrived[way][number]:
             self._arrived[way][number] = stamp
+
+    def _make_room(self, number):
+        """For the frames of a tick, which are recorded before it."""
+        while self._room <= number:
+            self._room += self._per_second
+            for column in (*self._counts.values(), *self._arrived.values()):
+                column.extend([0] * self._per_second)
 
     def settled(self):
         """The mark before which every frame has had the time to arrive."""
