@@ -1,6 +1,5 @@
 //! How long it took this host to forward VLANs in the place of others: measured on its own clock, from the
-//! last sign that the other host forwarded until all workers of this one did. Nothing is added to the
-//! packet path for it.
+//! last sign that the other host forwarded until all workers of this one did. And what workers saw afterwards.
 
 use std::collections::VecDeque;
 use std::time::Duration;
@@ -36,6 +35,21 @@ pub struct Takeover {
     pub gap: Duration,
     /// When.
     pub at: WallTime,
+    /// What came of it, once workers have watched for long enough.
+    pub outcome: Option<Outcome>,
+}
+
+/// What workers saw of the VLANs of a takeover.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Outcome {
+    /// Stations of the overlay that the fabric was told of.
+    pub announced: u32,
+    /// Those of them that it then sent a frame to by this host.
+    pub reached: u32,
+    /// Flooded frames that came twice.
+    pub duplicates: u64,
+    /// The VIDs of these.
+    pub doubled: VlanSet,
 }
 
 /// All takeovers since the start.
@@ -45,6 +59,7 @@ pub struct Convergence {
     /// VLANs, by bucket.
     counts: [u64; BOUNDS.len() + 1],
     sum: Duration,
+    duplicates: u64,
 }
 
 impl Convergence {
@@ -58,6 +73,15 @@ impl Convergence {
         self.sum += takeover.gap * u32::try_from(vlans).unwrap_or(u32::MAX);
         self.newest.truncate(KEPT - 1);
         self.newest.push_front(takeover);
+    }
+
+    /// Gives an outcome to each takeover that has none yet, by its gateway bridge and VIDs.
+    pub fn conclude(&mut self, outcome: impl Fn(&Name, &VlanSet) -> Outcome) {
+        for takeover in self.newest.iter_mut().filter(|takeover| takeover.outcome.is_none()) {
+            let outcome = outcome(&takeover.gateway, &takeover.vids);
+            self.duplicates += outcome.duplicates;
+            takeover.outcome = Some(outcome);
+        }
     }
 
     /// The newest ones, newest first.
@@ -74,12 +98,13 @@ impl Convergence {
             count: self.counts.iter().sum(),
             sum: Some(duration(self.sum)),
             takeovers: self.takeovers(),
+            duplicates: self.duplicates,
         })
     }
 }
 
 fn to_wire(takeover: &Takeover) -> v1::Takeover {
-    let Takeover { gateway, vids, from, had_failed, gap, at } = takeover;
+    let Takeover { gateway, vids, from, had_failed, gap, at, outcome } = takeover;
     let (gateway_bridge, vids) = (gateway.to_string(), resource::ranges(vids));
     let cause = if *had_failed { Cause::Failure } else { Cause::Planned };
     v1::Takeover {
@@ -88,6 +113,12 @@ fn to_wire(takeover: &Takeover) -> v1::Takeover {
         cause: cause.into(),
         gap: Some(duration(*gap)),
         time: Some(proto::replicated::timestamp(*at)),
+        outcome: outcome.as_ref().map(|outcome| v1::takeover::Outcome {
+            announced: outcome.announced,
+            reached: outcome.reached,
+            duplicates: outcome.duplicates,
+            doubled_vids: resource::ranges(&outcome.doubled),
+        }),
     }
 }
 
@@ -106,7 +137,7 @@ mod tests {
         for (at, gap) in [(1, ms(50)), (2, ms(51)), (3, ms(9000))] {
             let (gateway, from) = ("gw".parse().unwrap(), "gw-b".parse().unwrap());
             let (vids, at) = (vids.clone(), WallTime(at));
-            all.note(Takeover { gateway, vids, from, had_failed: true, gap, at });
+            all.note(Takeover { gateway, vids, from, had_failed: true, gap, at, outcome: None });
         }
 
         let view = all.view().unwrap();
@@ -114,6 +145,10 @@ mod tests {
         assert_eq!(counts, [0, 0, 0, 0, 2, 2, 0, 0, 0, 0, 2]);
         assert_eq!((view.count, view.sum), (6, Some(duration(ms(18_202)))));
         assert_eq!(view.takeovers[0].gap, Some(duration(ms(9000))), "the newest first");
+        for duplicates in [1, 7] {
+            all.conclude(|_, _| Outcome { duplicates, ..Outcome::default() });
+        }
+        assert_eq!(all.view().unwrap().duplicates, 3, "each is concluded once");
         for _ in 0..KEPT {
             all.note(all.newest[0].clone());
         }

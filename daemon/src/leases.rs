@@ -50,6 +50,9 @@ const LAST_LEASES: Duration = Timing::STANDARD
     .saturating_add(Timing::STANDARD.lease)
     .saturating_add(Timing::STANDARD.gone);
 
+/// VIDs by gateway bridge.
+pub type Vids = BTreeMap<Name, VlanSet>;
+
 /// What workers read: until when something may pass.
 #[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Cell {
@@ -381,7 +384,8 @@ impl Keeper {
         let open = open.intersection(trunk.allowed.as_ref().unwrap_or(&open));
         let gates = leases.rights.gates_of(&trunk.gateway_bridge);
         let gates = gates.filter(|(_, _, vids)| !vids.intersection(&open).is_empty());
-        let gates = gates.map(|(id, gate, _)| (id, self.claim(&leases.rights, &leases.hosts, gate)));
+        let gates =
+            gates.map(|(id, gate, _)| (id, self.claim(&leases.rights, &leases.hosts, gate)));
         let (epoch, gates) = (leases.rights.epoch(), gates.collect());
         Need { cell, epoch, gates }
     }
@@ -430,8 +434,8 @@ fn cell(topology: &Topology, interface: InterfaceId, trunk: &TrunkPort) -> Cell 
 }
 
 /// The VIDs whose gates satisfy `test`, by gateway bridge.
-fn open(rights: &Rights, mut test: impl FnMut(GateId, &right::Gate) -> bool) -> BTreeMap<Name, VlanSet> {
-    let mut open: BTreeMap<Name, VlanSet> = BTreeMap::new();
+fn open(rights: &Rights, mut test: impl FnMut(GateId, &right::Gate) -> bool) -> Vids {
+    let mut open = Vids::new();
     for segment in rights.term().segments.keys() {
         for (_, _, vids) in rights.gates_of(segment).filter(|(id, gate, _)| test(*id, gate)) {
             open.entry(segment.clone()).or_default().add(vids);
@@ -441,7 +445,7 @@ fn open(rights: &Rights, mut test: impl FnMut(GateId, &right::Gate) -> bool) -> 
 }
 
 /// Adds VIDs, by gateway bridge.
-fn add(vids: &mut BTreeMap<Name, VlanSet>, more: &BTreeMap<Name, VlanSet>) {
+pub fn add(vids: &mut Vids, more: &Vids) {
     for (gateway, more) in more {
         vids.entry(gateway.clone()).or_default().add(more);
     }
@@ -474,7 +478,8 @@ fn duration(ticks: u64, per_second: u64) -> Duration {
     Duration::from_nanos(u64::try_from(nanos).unwrap_or(u64::MAX))
 }
 
-fn ticks(time: Duration, per_second: u64) -> u64 {
+/// A time by the workers' clock.
+pub fn ticks(time: Duration, per_second: u64) -> u64 {
     let ticks = time.as_nanos() * u128::from(per_second) / 1_000_000_000;
     u64::try_from(ticks).unwrap_or(0)
 }

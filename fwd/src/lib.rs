@@ -12,6 +12,7 @@
 //!     +------------------> MacTable <-------------------+
 //! ```
 
+mod aftermath;
 pub mod aggregation;
 pub mod counters;
 mod events;
@@ -30,6 +31,7 @@ mod sync;
 pub mod trace;
 pub mod underlay;
 
+pub use aftermath::Aftermath;
 pub use events::{
     DropSample, PROTOCOL_OCTETS, PUNT_OCTETS, ProtocolEvent, ProtocolFrame, PuntFrame,
     SAMPLE_OCTETS, Seen, Sight,

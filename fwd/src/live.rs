@@ -11,6 +11,7 @@ use std::sync::atomic::{AtomicU8, AtomicU32, AtomicU64, Ordering};
 
 use bridge_model::types::{Fid, InterfaceId};
 
+use crate::aftermath::Aftermath;
 use crate::aggregation::LagCells;
 use crate::counters::{CounterLayout, PortSlot};
 use crate::image::MemberImage;
@@ -34,11 +35,20 @@ pub(crate) enum Lease {
     Over,
 }
 
-/// A station as one word, and the place of it among those that are held.
+/// A station as one word.
+pub(crate) fn station(fid: Fid, mac: u64) -> u64 {
+    u64::from(fid.0) << 48 | mac
+}
+
+/// 16 bits that depend on all of a word.
+pub(crate) const fn spread(word: u64) -> usize {
+    (word.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 48) as usize
+}
+
+/// A station, and the place of it among those that are held.
 fn held_at(fid: Fid, mac: u64) -> (u64, usize) {
-    let station = u64::from(fid.0) << 48 | mac;
-    let spread = station.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> 54;
-    (station, spread as usize % HELD)
+    let station = station(fid, mac);
+    (station, spread(station) % HELD)
 }
 
 /// Shared by the learner and all workers for the life of the process.
@@ -60,10 +70,12 @@ pub struct Live {
     pub(crate) neighbors: NeighborTable,
     /// Aggregations and their members.
     pub(crate) lags: LagCells,
+    /// What workers notice after a takeover.
+    pub(crate) aftermath: Aftermath,
 }
 
 impl Live {
-    /// For workers with counters of this layout. About 2 MiB.
+    /// For workers with counters of this layout. About 3 MiB.
     pub fn new(layout: CounterLayout) -> Self {
         Self {
             fids: (0..=u16::MAX).map(|_| AtomicU8::new(0)).collect(),
@@ -74,6 +86,7 @@ impl Live {
             underlay: UnderlayCells::default(),
             neighbors: NeighborTable::new(),
             lags: LagCells::default(),
+            aftermath: Aftermath::default(),
         }
     }
 
@@ -106,6 +119,11 @@ impl Live {
     /// The cells of aggregations.
     pub fn lags(&self) -> &LagCells {
         &self.lags
+    }
+
+    /// What workers notice after a takeover.
+    pub fn aftermath(&self) -> &Aftermath {
+        &self.aftermath
     }
 
     /// The learning domain has reached its MAC limit.

@@ -32,7 +32,7 @@ pub(crate) struct Undrain {
 /// Subcommands of `drill`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Drill {
-    /// Let a host or a trunk fail for a moment; exit code 12 if a VLAN was without a forwarder for too long
+    /// Let a host or a trunk fail for a moment; exit code 12 if a VLAN was without a forwarder for too long, or a frame came twice
     Failover(Failover),
 }
 

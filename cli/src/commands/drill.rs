@@ -15,7 +15,7 @@ use crate::args::Failover;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, Report, Table, duration, gap, vid_ranges};
+use crate::output::{OUTCOME, Output, Report, Table, duration, gap, outcome, vid_ranges};
 
 /// Between two questions.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -26,20 +26,31 @@ const PERIOD: Duration = Duration::from_millis(100);
 struct Shown {
     /// The host that failed, or whose trunk did.
     host: String,
-    /// Whether every gap is as short as was asked for.
+    /// Whether every gap is as short as was asked for, and no frame came twice.
     good: bool,
     takeovers: Vec<By>,
 }
 
 /// A takeover, and the host that reports it.
-#[derive(Clone, Debug, PartialEq, Serialize)]
+#[derive(Debug, Serialize)]
 struct By {
     to: String,
     #[serde(flatten)]
     takeover: Takeover,
 }
 
-/// Lets a host or a trunk fail, and waits until others forward all its VLANs.
+impl By {
+    /// Whether both are the same takeover, whatever has come of it since.
+    fn is(&self, other: &Self) -> bool {
+        (&self.to, self.takeover.time) == (&other.to, other.takeover.time)
+    }
+
+    fn duplicates(&self) -> u64 {
+        self.takeover.outcome.as_ref().map_or(0, |outcome| outcome.duplicates)
+    }
+}
+
+/// Lets a host or a trunk fail, and waits until others forward all its VLANs and have watched them.
 pub(super) async fn failover<W: Write>(
     client: &Client,
     given: Failover,
@@ -57,8 +68,9 @@ pub(super) async fn failover<W: Write>(
     let wanted = vids(&answer.vlans);
     let converged = async {
         loop {
-            let newer: Vec<By> = takeovers(&cluster(client).await?);
-            let newer: Vec<By> = newer.into_iter().filter(|one| !before.contains(one)).collect();
+            let mut newer = takeovers(&cluster(client).await?);
+            newer
+                .retain(|by| by.takeover.outcome.is_some() && !before.iter().any(|old| old.is(by)));
             let vlans = newer.iter().filter_map(|by| by.takeover.vlans.clone());
             if vids(&vlans.collect::<Vec<_>>()).is_superset(&wanted) {
                 return Ok::<_, Failure>(newer);
@@ -68,8 +80,8 @@ pub(super) async fn failover<W: Write>(
     };
     let converged = tokio::time::timeout(client.limit(), converged).await;
     let takeovers = converged.map_err(|_| client.late("see all its VLANs taken over"))??;
-    let is_short = |by: &By| gap(&by.takeover) <= given.aim;
-    let good = !wanted.is_empty() && takeovers.iter().all(is_short);
+    let is_good = |by: &By| gap(&by.takeover) <= given.aim && by.duplicates() == 0;
+    let good = !wanted.is_empty() && takeovers.iter().all(is_good);
     let shown = Shown { host: answer.host, good, takeovers };
     let text = text(&shown, wanted.len(), given.aim);
     out.report(&Report { value: &shown, names: vec![shown.host.clone()], text })?;
@@ -114,17 +126,23 @@ fn text(shown: &Shown, wanted: usize, aim: Duration) -> String {
     if wanted == 0 {
         return format!("{host} forwards no VLAN: there was nothing to take over\n");
     }
-    let mut table = Table::new(&["GATEWAY BRIDGE", "VLANS", "FROM", "TO", "GAP"]);
+    let mut table =
+        Table::new(&[&["GATEWAY BRIDGE", "VLANS", "FROM", "TO", "GAP"][..], &OUTCOME].concat());
     for By { to, takeover } in &shown.takeovers {
         let vlans = takeover.vlans.clone().unwrap_or_default();
         let (gap, vids) = (duration(gap(takeover)), vid_ranges(&vlans.vids));
-        table.row([vlans.gateway_bridge, vids, takeover.from.clone(), to.clone(), gap]);
+        let cells = [vlans.gateway_bridge, vids, takeover.from.clone(), to.clone(), gap];
+        table.row(cells.into_iter().chain(outcome(takeover)));
     }
     let noun = if wanted == 1 { "VLAN" } else { "VLANs" };
-    let verdict = if shown.good { "within" } else { "LONGER THAN" };
     let longest = shown.takeovers.iter().map(|by| gap(&by.takeover)).max().unwrap_or_default();
+    let verdict = if longest <= aim { "within" } else { "LONGER THAN" };
+    let twice = match shown.takeovers.iter().map(By::duplicates).sum::<u64>() {
+        0 => "no frame twice".to_owned(),
+        frames => format!("FRAMES TWICE: {frames}"),
+    };
     format!(
-        "{wanted} {noun} of {host} taken over   longest gap {}, {verdict} {}\n  they stay where they are: nothing \
+        "{wanted} {noun} of {host} taken over   longest gap {}, {verdict} {}   {twice}\n  they stay where they are: nothing \
          moves back\n\n{}",
         duration(longest),
         duration(aim),

@@ -11,8 +11,8 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{
-    Colour, Format, Output, Report, Table, Tone, duration, gap, grouped, moment, rate, span,
-    vid_ranges, word,
+    Colour, Format, OUTCOME, Output, Report, Table, Tone, duration, gap, grouped, moment, outcome,
+    rate, span, vid_ranges, word,
 };
 
 /// Shows the state of the host; what is wrong decides the exit code.
@@ -123,15 +123,19 @@ fn summary(status: &Status) -> Table {
 
 /// What this host took over from others, newest first; by default the last ones.
 fn takeovers(convergence: &Convergence, wide: bool) -> Table {
-    let mut table = Table::new(&["TOOK OVER", "FROM", "BECAUSE", "GAP AT MOST", "WHEN"]);
+    let headings = [&["TOOK OVER", "FROM", "BECAUSE", "GAP AT MOST"][..], &OUTCOME, &["WHEN"]];
+    let mut table = Table::new(&headings.concat());
     let shown = if wide { convergence.takeovers.len() } else { 3 };
     for takeover in convergence.takeovers.iter().take(shown) {
         let vlans = takeover.vlans.clone().unwrap_or_default();
+        let [duplicates, reached] = outcome(takeover);
         table.row([
             format!("{}/{}", vlans.gateway_bridge, vid_ranges(&vlans.vids)),
             takeover.from.clone(),
             word(takeover.cause().as_str_name(), "CAUSE_"),
             duration(gap(takeover)),
+            duplicates,
+            reached,
             takeover.time.as_ref().map_or_else(String::new, moment),
         ]);
     }

@@ -13,7 +13,7 @@ use serde::Serialize;
 pub(crate) use self::table::Table;
 use self::text::one_line;
 pub(crate) use self::text::{
-    duration, gap, grouped, moment, octets, rate, span, vid_ranges, word, yes,
+    OUTCOME, duration, gap, grouped, moment, octets, outcome, rate, span, vid_ranges, word, yes,
 };
 use crate::failure::Failure;
 

@@ -101,6 +101,19 @@ pub(crate) fn gap(takeover: &Takeover) -> Duration {
     Duration::from_micros(u64::try_from(gap.as_micros().div_ceil(1000) * 1000).unwrap_or(u64::MAX))
 }
 
+/// The headings of [`outcome`].
+pub(crate) const OUTCOME: [&str; 2] = ["DUPLICATES", "STATIONS REACHED"];
+
+/// What came of a takeover, as two cells.
+pub(crate) fn outcome(takeover: &Takeover) -> [String; 2] {
+    let Some(outcome) = &takeover.outcome else { return ["watching"; 2].map(str::to_owned) };
+    let duplicates = match outcome.duplicates {
+        0 => "0".to_owned(),
+        frames => format!("{frames} in VLAN {}", vid_ranges(&outcome.doubled_vids)),
+    };
+    [duplicates, format!("{} of {}", outcome.reached, outcome.announced)]
+}
+
 fn known(given: Option<&pbjson_types::Duration>) -> Option<Duration> {
     let given = given?;
     let seconds = u64::try_from(given.seconds).ok()?;

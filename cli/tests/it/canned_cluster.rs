@@ -77,6 +77,7 @@ fn takeover() -> Takeover {
         cause: takeover::Cause::Failure.into(),
         gap: Some(Duration { seconds: 0, nanos: 31_000_000 }),
         time: Some(Timestamp { seconds: 1_700_000_000, nanos: 0 }),
+        outcome: Some(takeover::Outcome { announced: 12, reached: 9, ..Default::default() }),
     }
 }
 

@@ -4,6 +4,7 @@
 //! is looked at between them. Nothing here waits for a worker: a reply that has to wait until the
 //! workers run the new tables waits in a list.
 
+mod aftermath;
 mod ahead;
 mod change;
 mod flapping;
@@ -27,7 +28,7 @@ use bridge_model::snoop::Snooper;
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, Fid, MacAddr, MemberId, Revision};
 use fwd::counters::CounterSlots;
-use fwd::{DropSample, Publisher, PuntFrame};
+use fwd::{DropSample, Live, Publisher, PuntFrame};
 use fwd_worker::{LinkMonitor, Stopped, WorkerHandle};
 use proto::failure::Failure;
 use rtrb::Consumer;
@@ -263,6 +264,8 @@ pub(crate) struct Control {
     protocol: ProtocolHandle,
     leases: Arc<Keeper>,
     opening: leases::Opening,
+    aftermath: Option<aftermath::Watch>,
+    live: Arc<Live>,
     ahead: ahead::Ahead,
     transit: Transit,
     snooper: Snooper,
@@ -287,6 +290,7 @@ pub(crate) struct Control {
 pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Stopped>>)> {
     let (sender, commands) = mpsc::sync_channel(QUEUE);
     let site = parts.shared.site();
+    let live = Arc::clone(parts.shared.learning.lock().learner.live());
     let control = Control {
         file_stamp: parts.store.stamp(),
         shared: parts.shared,
@@ -311,6 +315,8 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
         protocol: parts.protocol,
         leases: parts.leases,
         opening: leases::Opening::default(),
+        aftermath: None,
+        live,
         ahead: ahead::Ahead::default(),
         transit: parts.transit,
         snooper: Snooper::default(),
@@ -421,6 +427,7 @@ impl Control {
         self.follow_peers();
         self.follow_learner();
         self.follow_workers(now);
+        self.follow_aftermath(now);
         self.look_ahead(now);
         self.copy_if_due();
         self.watch(now);

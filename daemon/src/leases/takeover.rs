@@ -36,7 +36,8 @@ impl Keeper {
                 let gap = duration(now.saturating_sub(*since), self.ticks_per_second);
                 let gateway = gateway.clone();
                 let had_failed = succession.had_failed;
-                takeovers.push(Takeover { gateway, vids, from, had_failed, gap, at });
+                let outcome = None;
+                takeovers.push(Takeover { gateway, vids, from, had_failed, gap, at, outcome });
             }
         }
         takeovers

@@ -10,7 +10,7 @@ use super::lookup::{self, Destination, Reporter};
 use super::ready::{NOT_READY, make_ready};
 use super::scratch::{Fate, GROUP, Leaving, Scratch};
 use super::suppress::suppress;
-use super::{decap, known, parse};
+use super::{aftermath, decap, known, parse};
 use crate::frame::{BURST, Frame, FrameBurst, Io, Stage};
 use crate::image::{Image, InterfaceImage, MemberImage};
 use crate::live::Lease;
@@ -62,6 +62,9 @@ impl<I: Io> Burst for Job<'_, I> {
         }
         let (class, count) = (class.as_ref().filter(|_| !stands_by), frames.len().min(BURST));
         known::note_sightings(image, scratch, (class, count), &egress.counters);
+        if image.live.aftermath.period().is_some() {
+            aftermath::arrived(&image.live.aftermath, scratch, count);
+        }
         io.passed(Stage::Classify);
 
         let is_train = class.is_some() && !image.has_suppression && scratch.is_train(count);

@@ -331,6 +331,10 @@ impl<F: Frame> Egress<F> {
         if image.has_passing && image.fid(parsed.class.word.fid()).is_passing {
             self.tell_flooded(image, &frame, parsed);
         }
+        if let Some(period) = image.live.aftermath.period() {
+            let time = (ingress.now, period);
+            super::aftermath::flooded(&image.live.aftermath, (frame.bytes(), parsed), time);
+        }
         let class = &parsed.class;
         let to = &MemberImage::UNUSED;
         let mut out = Outgoing { image, shape, class, to, ingress, flow: None, aim: Aim::Flood };

@@ -19,6 +19,7 @@
 //! calls through `dyn`, and time is an argument.
 
 mod admit;
+mod aftermath;
 mod aggregate;
 mod burst;
 mod clamp;

@@ -8,6 +8,7 @@
 )]
 
 mod accounting;
+mod aftermath;
 mod aggregation;
 mod bench;
 mod budgets;

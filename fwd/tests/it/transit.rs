@@ -17,16 +17,16 @@ use crate::generate::{self, name, vid};
 use crate::leases::{frame, places, turn};
 use crate::underlay::marked;
 
-const NOW: u64 = 1_000_000_000;
-const BROADCAST: u64 = 0xffff_ffff_ffff;
-const ANN: u64 = 0x0200_0000_000a;
-const BOB: u64 = 0x0200_0000_000b;
+pub(crate) const NOW: u64 = 1_000_000_000;
+pub(crate) const BROADCAST: u64 = 0xffff_ffff_ffff;
+pub(crate) const ANN: u64 = 0x0200_0000_000a;
+pub(crate) const BOB: u64 = 0x0200_0000_000b;
 const STANDBY: DropReason = DropReason::TrunkStandby;
 
-const T0: InterfaceId = InterfaceId(0);
+pub(crate) const T0: InterfaceId = InterfaceId(0);
 const T1: InterfaceId = InterfaceId(1);
-const A2: InterfaceId = InterfaceId(2);
-const UP: InterfaceId = InterfaceId(6);
+pub(crate) const A2: InterfaceId = InterfaceId(2);
+pub(crate) const UP: InterfaceId = InterfaceId(6);
 
 /// Two trunks into a ring, a port, and another gateway.
 const SITE: &str = "
@@ -45,7 +45,7 @@ tunnelZones: [{name: dc, kind: vxlan, hosts: [gw, h2]}]
 ";
 
 /// This host forwards VLAN 10, and h2 is its backup.
-fn bench() -> Bench {
+pub(crate) fn bench() -> Bench {
     let hosts = BTreeMap::from([(NodeId(1), name("gw")), (NodeId(2), name("h2"))]);
     let line = Line { designated: NodeId(1), backup: Some(NodeId(2)) };
     let table = Table::new([(vid(10), line)]).unwrap();

@@ -2,12 +2,15 @@
 once, and another gateway takes over.
 
 By default a gateway is killed, loses its trunk, and is cut off. With SLUICE_LAB_FAULTS, as ./scripts/soak lease
-has it, all other kinds follow, and then so many random ones, drawn with SLUICE_LAB_SEED. A gap may be
-SLUICE_LAB_GAP_MS long: the aim is 50 ms at p99 on a machine that does nothing else; the default is for two slow
-cores that all hosts, the switch and the sniffers share.
+has it, all other kinds follow, and then so many random ones, drawn with SLUICE_LAB_SEED.
+
+A gap may be SLUICE_LAB_GAP_MS long; the default is for two slow cores that all hosts, the switch and the sniffers
+share with other work. SLUICE_LAB_LOST_MS, as the soaks have it, is for a machine that does nothing else: faults may lose so
+many milliseconds of a stream at p99, and planned moves nothing.
 """
 
 import dataclasses
+import math
 import os
 import random
 import time
@@ -15,14 +18,16 @@ import time
 from .. import figures
 from ..netns import LabError, wait_until
 from ..tally import PER_SECOND
+from . import aftermath
 from .pair import DOWN, DOWN_ONE, GATEWAYS, REARMED_SECONDS, UP, UP_ONE, WITNESS, Pair
 
 FAULTS = int(os.environ.get("SLUICE_LAB_FAULTS", "0"))
 SEED = int(os.environ.get("SLUICE_LAB_SEED", "1"))
 # Less than LACP takes to miss a neighbour: what relies on that instead of noticing by itself is found on any machine.
 GAP_MS = float(os.environ.get("SLUICE_LAB_GAP_MS", "2500"))
+LOST_MS = float(os.environ.get("SLUICE_LAB_LOST_MS", "inf"))
 # A planned move loses nothing, on a machine that has the time for it.
-SPARED = 0 if GAP_MS <= 50 else PER_SECOND * GAP_MS / 4000
+SPARED = 0 if LOST_MS < math.inf else PER_SECOND * GAP_MS / 4000
 
 _LASTS = 1.0  # seconds that a fault lasts at least, so that all it causes falls into its time
 _PATIENCE = 10.0  # seconds for the streams to pass again while it lasts
@@ -49,7 +54,7 @@ def run(report):
         _whole(report, pair.streams, pair.streams.settled())
         if FAULTS:
             _underlay(report, pair)
-        pair.streams.stop()
+        aftermath.run(report, pair)
 
 
 def _control(report, pair):
@@ -70,7 +75,7 @@ def steady(report, pair):
     report.check("the streams pass", streams.wait_flow(1, 30))
     report.check("and are steady once every gateway has its lease", pair.settle())
     # Two slow cores miss leases now and then though nothing fails. There must be a time in which they do not.
-    for _ in range(1 if GAP_MS <= 50 else 5):
+    for _ in range(5 if SPARED else 1):
         first = streams.mark()
         streams.wait_flow(REARMED_SECONDS, 30, first)
         last = streams.settled()
@@ -167,7 +172,7 @@ class Fault:
     @property
     def lost_ms(self):
         """For how long the way that lost most sends what it lost. Frames that come late are a gap, and not lost."""
-        lost = max(outcome.lost for part in (self.during, self.after) for outcome in part.values())
+        lost = max(self.during[way].lost + self.after[way].lost for way in self.during)
         return lost * 1000 / PER_SECOND
 
     def __str__(self):
@@ -294,7 +299,7 @@ def random_faults(report, pair, count, seed):
         fault = play(pair, lambda: kinds[kind](target))
         what = f"{number}: {kind} {target}" + (", which forwards" if target == forwards else "")
         faults.setdefault(kind, []).append(fault)
-        report.say(f"{what}: {fault.gap_ms:.0f} ms")
+        report.say(f"{what}: gap {fault.gap_ms:.0f} ms, lost {fault.lost_ms:.0f} ms")
         if not fault.once:
             doubled.append(f"{what}\n{fault}")
         if fault.trouble:
@@ -302,6 +307,7 @@ def random_faults(report, pair, count, seed):
     every = [fault for found in faults.values() for fault in found]
     for kind, found in (*faults.items(), ("all", every)):
         summarize(report, kind, found)
+    judge_loss(report, f"{count} faults", every)
     report.check(f"{count} faults, and no frame twice", not doubled, "\n".join(doubled))
     report.check("after each of them the streams passed again while it lasted", not stuck, "\n".join(stuck))
     gaps = [fault.gap_ms for fault in every]
@@ -312,6 +318,12 @@ def summarize(report, kind, faults):
     """What a kind of fault cost."""
     report.say(f"{kind}, {len(faults)} times: gaps {spread([fault.gap_ms for fault in faults])}; "
                f"lost {spread([fault.lost_ms for fault in faults])}")
+
+
+def judge_loss(report, what, faults):
+    if LOST_MS < math.inf:
+        lost = _rank([fault.lost_ms for fault in faults], 0.99)
+        report.check(f"{what}: {lost:.0f} ms of a stream are lost at p99, of {LOST_MS:.0f}", lost <= LOST_MS)
 
 
 def _rank(values, share):

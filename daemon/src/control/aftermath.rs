@@ -1,0 +1,176 @@
+//! After this host has begun to forward VLANs (redundancy rules 6 and 7): tells the fabric that the stations of the overlay
+//! are behind its trunks now, and again for those that nothing has come for; then notes with the takeover how that went, and
+//! how many frames came twice.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bridge_model::compile::{Domain, Location, Place};
+use bridge_model::topology::{VlanLink, VlanSet};
+use bridge_model::types::{Fid, MacAddr, MemberId, Name};
+use bridge_model::wire::rarp;
+use fwd::Aftermath;
+use fwd::mac::EntryView;
+
+use super::Control;
+use crate::convergence::Outcome;
+use crate::leases::{Vids, add, ticks};
+use crate::shared::SiteView;
+
+/// How long traffic is waited for after each round of announcements: any one of them may be lost.
+const WAITS: [Duration; 3] =
+    [Duration::from_millis(200), Duration::from_millis(600), Duration::from_millis(400)];
+/// How long it takes to announce a station, at the pace of the protocol thread.
+const PACE: Duration = Duration::from_micros(100);
+/// Equal frames that are so close are the same one: a busy host is late by less, and stations repeat a question later.
+const SAME_FRAME: Duration = Duration::from_millis(200);
+/// How long workers watch for VLANs that may open soon.
+const AHEAD: Duration = Duration::from_secs(1);
+
+/// What workers watch for.
+#[derive(Debug, Default)]
+pub(super) struct Watch {
+    opened: Vids,
+    /// Stations that were announced, by domain.
+    announced: BTreeMap<Fid, BTreeSet<u64>>,
+    /// How many rounds there have been since VLANs last opened.
+    rounds: usize,
+    due: Duration,
+}
+
+impl Control {
+    /// Rights are about to change. The first copy of a frame that comes twice may be here before any VLAN opens.
+    pub(super) fn begin_watch(&mut self, now: Duration) -> &mut Watch {
+        self.live.aftermath().begin(ticks(SAME_FRAME, self.ticks_per_second));
+        let watch = self.aftermath.get_or_insert_default();
+        if watch.opened.is_empty() {
+            watch.due = now + AHEAD;
+        }
+        watch
+    }
+
+    /// The tables that were just published forward these VIDs, and those before did not.
+    pub(super) fn watch_opened(&mut self, now: Duration, opened: &Vids) {
+        let watch = self.begin_watch(now);
+        add(&mut watch.opened, opened);
+        (watch.rounds, watch.due) = (0, now);
+    }
+
+    pub(super) fn follow_aftermath(&mut self, now: Duration) {
+        let Some(mut watch) = self.aftermath.take_if(|watch| now >= watch.due) else { return };
+        if let Some(wait) = WAITS.get(watch.rounds).filter(|_| !watch.opened.is_empty()) {
+            let stations = u32::try_from(self.announce(&mut watch)).unwrap_or(u32::MAX);
+            (watch.rounds, watch.due) = (watch.rounds + 1, now + *wait + PACE * stations);
+        } else if self.quiesced {
+            // Not before: a takeover is noted when all workers forward.
+            return self.end_watch(&watch);
+        }
+        self.aftermath = Some(watch);
+    }
+
+    /// One round, and of how many stations. Those of the VLANs' own segments are none of them, whoever forwards these.
+    fn announce(&self, watch: &mut Watch) -> usize {
+        let (site, aftermath) = (self.shared.site(), self.live.aftermath());
+        let mut trunks: BTreeMap<Fid, Vec<MemberId>> = BTreeMap::new();
+        for (link, fid) in watch.opened.iter().flat_map(|opened| links(&site, opened)) {
+            let domain = Domain::Bridge(link.bridge.clone());
+            let places = Place::trunks_of(&site.topology, &link.key);
+            let places = places.chain([Place::segment(&link.key)]);
+            let members = places.filter_map(|place| site.numbering.member_of(&domain, &place));
+            trunks.entry(fid).or_default().extend(members);
+        }
+        if trunks.is_empty() {
+            return 0;
+        }
+        let is_outside = |at: &Location| at.vid.is_none();
+        let learning = self.shared.learning.lock();
+        let stations = hottest(learning.learner.entries().filter(|entry| {
+            trunks.contains_key(&entry.fid)
+                && site.numbering.locate(entry.fid, entry.member).as_ref().is_some_and(is_outside)
+        }));
+        drop(learning);
+        let (mut frames, mut count) = (Vec::new(), 0);
+        for EntryView { fid, mac, .. } in stations {
+            if watch.rounds > 0 && aftermath.is_reached(fid, mac) {
+                continue;
+            }
+            aftermath.expect(fid, mac);
+            watch.announced.entry(fid).or_default().insert(mac);
+            let frame = rarp::announcement(MacAddr::from_u64(mac));
+            frames.extend(trunks.get(&fid).into_iter().flatten().map(|by| (fid, *by, frame)));
+            count += 1;
+        }
+        self.protocol.announce(frames);
+        count
+    }
+
+    fn end_watch(&self, watch: &Watch) {
+        let (site, aftermath) = (self.shared.site(), self.live.aftermath());
+        self.shared.observed.lock().convergence.conclude(|gateway, vids| {
+            let mut outcome = Outcome::default();
+            for (link, fid) in links(&site, (gateway, vids)) {
+                for mac in watch.announced.get(&fid).into_iter().flatten() {
+                    outcome.announced += 1;
+                    outcome.reached += u32::from(aftermath.is_reached(fid, *mac));
+                }
+                let duplicates = aftermath.duplicates(fid);
+                outcome.duplicates += u64::from(duplicates);
+                outcome.doubled.extend((duplicates > 0).then_some(link.key.vid));
+            }
+            if outcome.duplicates > 0 {
+                let (frames, vids) = (outcome.duplicates, &outcome.doubled);
+                tracing::warn!(%gateway, %vids, frames, "frames came twice at a takeover");
+            }
+            outcome
+        });
+        aftermath.end();
+    }
+}
+
+/// The links of some VIDs of a gateway bridge, each with the domain that it leads into.
+fn links<'a>(
+    site: &'a SiteView,
+    (gateway, vids): (&'a Name, &'a VlanSet),
+) -> impl Iterator<Item = (&'a VlanLink, Fid)> {
+    let links = site.topology.links_of(gateway).filter(|link| vids.contains(link.key.vid));
+    links.filter_map(|link| {
+        Some((link, site.numbering.fid_of(&Domain::Bridge(link.bridge.clone()))?))
+    })
+}
+
+/// As many stations as can be awaited, those first that were heard last. Others are found by flooding, or by what they send.
+fn hottest(stations: impl Iterator<Item = EntryView>) -> Vec<EntryView> {
+    let mut by_idleness: BTreeMap<u8, Vec<EntryView>> = BTreeMap::new();
+    for station in stations {
+        let alike = by_idleness.entry(station.idle_steps).or_default();
+        if alike.len() < Aftermath::MAX_STATIONS {
+            alike.push(station);
+        } else if station.idle_steps == 0 {
+            break;
+        }
+    }
+    by_idleness.into_values().flatten().take(Aftermath::MAX_STATIONS).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn of_more_stations_than_are_announced_the_idle_ones_are_left_out() {
+        let stations = |idle_steps, count| {
+            let (fid, member) = (Fid(1), MemberId(1));
+            (0..).take(count).map(move |mac| EntryView {
+                fid,
+                mac,
+                member,
+                is_static: false,
+                idle_steps,
+            })
+        };
+        let all =
+            stations(5, 2 * Aftermath::MAX_STATIONS).chain(stations(1, 1)).chain(stations(0, 2));
+        let idle: Vec<u8> = hottest(all).iter().map(|station| station.idle_steps).collect();
+        assert_eq!((idle.len(), &idle[..4]), (Aftermath::MAX_STATIONS, &[0, 0, 1, 5][..]));
+    }
+}

@@ -1,0 +1,57 @@
+"""What the gateway that takes over says of it, against what is on the wire: which stations it had to announce again, and
+which frames came twice.
+"""
+
+import contextlib
+
+from .. import numbered
+from ..capture import Port
+from ..netns import run as execute, wait_until
+from .pair import COMPUTE, GATEWAYS, VID
+
+_RARP = 0x8035
+SILENT, UNWANTED, DOUBLED = 200, 201, 202  # stations: the server sends to the first alone
+
+
+def run(report, pair):
+    """The switch misses the first announcement of a station that says nothing, and goes on to send to the old gateway,
+    whose link is up. It ends the streams."""
+    old = pair.forwarder()
+    name = next(gateway for gateway in GATEWAYS if gateway != old)
+    pair.streams.stop()
+
+    def learning(state):
+        execute("bridge", "-n", pair.segment, "link", "set", "dev", name, "learning", state)
+
+    def announces(station):
+        return lambda frame: frame.ethertype == _RARP and frame.source == numbered.address(station)
+
+    def outcome():
+        return pair.gateways[name].json("status", check=False)["convergence"]["takeovers"][0].get("outcome")
+
+    def arrives():
+        server.send(numbered.frame(0, 0, VID, SILENT))
+        return machine.recorder.wait(lambda frame: frame.destination == numbered.address(SILENT), 0.01)
+
+    with contextlib.ExitStack() as stack:
+        trunk, server, machine = (stack.enter_context(contextlib.closing(Port(*place))) for place in (
+            (pair.segment, name), (pair.stations, "server"), (pair.stations, COMPUTE)))
+        for station in (SILENT, UNWANTED):
+            machine.send(numbered.frame(station, 0))
+        wait_until(lambda: numbered.address(UNWANTED) in pair.gateways[name].cli("fdb", "show").stdout, 10)
+        learning("off")
+        heal = pair.cut(old)
+        report.check(f"case 67: {name} takes over and announces a silent station",
+                     trunk.recorder.wait(announces(SILENT), 10))
+        learning("on")
+        machine.send(numbered.frame(DOUBLED, 0))
+        server.send(numbered.frame(DOUBLED, 0, VID))
+        report.check("the switch has missed that, and frames get to the station all the same", wait_until(arrives, 10))
+        seen = wait_until(outcome, 10, 0.1) and outcome()
+        counts = [sum(map(announces(station), trunk.recorder.since())) for station in (SILENT, UNWANTED)]
+        report.check("it was announced until a frame came for it: twice, and three times one that nobody sends to",
+                     counts == [2, 3], counts)
+        report.check("status says that one station was reached, and counts a frame that came from both sides",
+                     seen and (seen.get("reached"), seen.get("duplicates"), seen.get("doubledVids"))
+                     == (1, "1", [{"first": VID, "last": VID}]), seen)
+        heal()
