@@ -1,5 +1,6 @@
 //! The devices of this host as control threads see them.
 
+use std::path::Path;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
 use bridge_model::compile::Link;
@@ -99,7 +100,7 @@ impl Interface {
     /// # Errors
     /// The driver or the kernel refuses.
     pub fn share_mac(&self, mac: MacAddr) -> Result<bool, DeviceError> {
-        let Some(device) = self.device().filter(|_| self.kind == TAP) else { return Ok(false) };
+        let Some(device) = self.device().filter(|_| self.is_tap()) else { return Ok(false) };
         device.set_mac(mac.octets())?;
         self.mac.store(mac.to_u64(), Ordering::Relaxed);
         Ok(true)
@@ -124,22 +125,34 @@ impl Interface {
         self.presence() == Presence::Present
     }
 
-    /// Takes the carrier from the far end, or gives it back. A tap's is the kernel's own interface, with
-    /// addresses and routes that would be lost.
+    /// Takes the carrier from the far end, or gives it back. Not of [a tap](Self::is_tap).
     ///
     /// # Errors
     /// The driver cannot.
     pub fn set_link(&self, link: Link) -> Result<(), DeviceError> {
-        let device = self.device().filter(|_| self.kind != TAP);
+        let device = self.device().filter(|_| !self.is_tap());
         device.map_or(Ok(()), |device| match link {
             Link::Up => device.set_link_up(),
             Link::Down => device.set_link_down(),
         })
     }
 
-    /// The kernel interface that the device opened, by index. One that the device made goes with it.
+    /// The kernel interface that the device opened or made, by index.
     pub fn kernel_index(&self) -> Option<u32> {
-        self.device().filter(|_| self.kind != TAP)?.kernel_index()
+        self.device()?.kernel_index()
+    }
+
+    /// Where a device in shared memory and its peer connect.
+    pub fn socket(&self) -> Option<&Path> {
+        match &self.hardware {
+            Hardware::Started(device) => device.socket(),
+            Hardware::Absent(_) => None,
+        }
+    }
+
+    /// Whether it is the kernel's own interface, with addresses and routes that are lost when it goes down.
+    pub fn is_tap(&self) -> bool {
+        self.kind == TAP
     }
 
     fn device(&self) -> Option<&Device> {

@@ -5,7 +5,7 @@
 //! started twice in a process, so after a failure the process has to end.
 
 use std::ops::Deref;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use rte_rs::{
     Device, DeviceConfig, DeviceError, DeviceSpec, Eal, EalError, EalOptions, InvalidSpec,
@@ -114,6 +114,7 @@ pub struct RunningInterface {
 #[derive(Debug)]
 pub struct RunningDevice {
     handle: Handle,
+    socket: Option<PathBuf>,
     /// Keeps other gateways off the kernel interface until the device is closed.
     _claim: Option<Claim>,
 }
@@ -146,7 +147,23 @@ impl RunningDevice {
             | PlannedDevice::Pcap { .. }
             | PlannedDevice::Null => Handle::Closing(device),
         };
-        Self { handle, _claim: claim }
+        let socket = match planned {
+            PlannedDevice::Memif { socket, .. }
+            | PlannedDevice::VhostUser { socket, .. }
+            | PlannedDevice::VirtioUser { socket } => Some(socket.clone()),
+            PlannedDevice::Pci { .. }
+            | PlannedDevice::AfPacket { .. }
+            | PlannedDevice::Tap { .. }
+            | PlannedDevice::Ring
+            | PlannedDevice::Pcap { .. }
+            | PlannedDevice::Null => None,
+        };
+        Self { handle, socket, _claim: claim }
+    }
+
+    /// Where a device in shared memory and its peer connect.
+    pub fn socket(&self) -> Option<&Path> {
+        self.socket.as_deref()
     }
 }
 

@@ -5,6 +5,10 @@ use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
+use pmd_config::bring_up;
+use pmd_config::node::NodeFile;
+use pmd_config::probe::Environment;
+use rte_rs::LinkState;
 
 use crate::gateway::{Gateway, INTERFACES, SITE, enter_new_namespaces, wait_for};
 use crate::wire::Wire;
@@ -45,24 +49,77 @@ fn with_lateness<T>(body: impl FnOnce() -> T) -> (T, Duration) {
     (result, Duration::from_nanos(worst.into_inner()))
 }
 
+/// Kills the daemon.
+#[track_caller]
+fn drops_at_once(gateway: &Gateway, has_carrier: impl Fn() -> bool) {
+    wait_for("the carrier", || has_carrier().then_some(()));
+    let (took, late) = with_lateness(|| {
+        let begin = Instant::now();
+        gateway.signal(Signal::SIGKILL);
+        while has_carrier() {
+            assert!(begin.elapsed() < Duration::from_secs(10), "the carrier stays");
+            std::thread::sleep(Duration::from_micros(100));
+        }
+        begin.elapsed()
+    });
+    assert!(took <= LIMIT + late, "{took:?}, threads wake {late:?} late");
+}
+
+/// The usual gateway, with a trunk of this kind.
+fn with_trunk(kind: &str) -> Gateway {
+    let mut gateway = Gateway::new(&format!("[interfaces.eth1]\n{kind}"));
+    fs::write(gateway.site(), SITE).unwrap();
+    gateway.start();
+    gateway
+}
+
+/// This process is the far end of a trunk in shared memory.
+#[track_caller]
+fn drops_at_once_for_a_peer(kind: &str, peer: &str) {
+    enter_new_namespaces();
+    let folder = tempfile::tempdir().unwrap();
+    let folder = folder.path().display();
+    let socket = format!("socket = \"{folder}/trunk.sock\"\n");
+    let mut gateway = with_trunk(&format!("{kind}\n{socket}"));
+    let own = format!(
+        "name = \"peer\"\nstate = \"{folder}/state\"\n[control]\nsocket = \"{folder}/peer.sock\"\n"
+    );
+    let node =
+        NodeFile::parse("peer.toml", &format!("{own}[interfaces.far]\n{peer}\n{socket}")).unwrap();
+    let sockets = gateway.sockets_of_guard();
+    let peer = bring_up::start(&node, &Environment::default()).unwrap();
+    wait_for("the connection to be guarded", || (gateway.sockets_of_guard() > sockets).then_some(()));
+    drops_at_once(&gateway, || peer.running.interfaces[0].device.link() == LinkState::Up);
+    gateway.wait();
+}
+
+#[test]
+fn case_44_a_tap_goes_with_the_daemon() {
+    enter_new_namespaces();
+    let mut gateway = with_trunk("kind = \"tap\"\n");
+    let carrier = || fs::read_to_string("/sys/class/net/eth1/carrier");
+    drops_at_once(&gateway, || carrier().is_ok_and(|carrier| carrier.trim() == "1"));
+    gateway.wait();
+}
+
+#[test]
+fn case_44_a_memif_peer_loses_its_link_with_the_daemon() {
+    drops_at_once_for_a_peer("kind = \"memif\"", "kind = \"memif\"\nrole = \"client\"");
+}
+
+#[test]
+fn case_44_a_virtio_driver_loses_its_link_with_the_daemon() {
+    drops_at_once_for_a_peer("kind = \"vhost-user\"", "kind = \"virtio-user\"");
+}
+
 #[test]
 fn a_daemon_that_is_killed_drops_the_carrier_of_its_trunks_at_once_and_gets_it_back_at_the_next_start()
  {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let (mut gateway, _client) = Gateway::usual();
-    for round in 1..=3 {
-        wait_carrier("p1", true);
-        let (took, late) = with_lateness(|| {
-            let begin = Instant::now();
-            gateway.signal(Signal::SIGKILL);
-            while has_carrier("p1") {
-                assert!(begin.elapsed() < Duration::from_secs(10), "the carrier stays");
-                std::thread::sleep(Duration::from_micros(100));
-            }
-            begin.elapsed()
-        });
-        assert!(took <= LIMIT + late, "round {round}: {took:?}, threads wake {late:?} late");
+    for _ in 0..3 {
+        drops_at_once(&gateway, || has_carrier("p1"));
         assert!(has_carrier("p2"), "a machine needs no other way");
         gateway.wait();
         gateway.start().wait_forwarding(2);

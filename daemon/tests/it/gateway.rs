@@ -152,6 +152,15 @@ impl Gateway {
         fs::read_to_string(self.path("log")).unwrap_or_default()
     }
 
+    /// How many sockets the process beside the daemon holds.
+    pub(crate) fn sockets_of_guard(&self) -> usize {
+        let id = self.child.as_ref().unwrap().id();
+        let guard = fs::read_to_string(format!("/proc/{id}/task/{id}/children")).unwrap();
+        let open = fs::read_dir(format!("/proc/{}/fd", guard.trim())).unwrap();
+        let open = open.filter_map(|entry| fs::read_link(entry.ok()?.path()).ok());
+        open.filter(|what| what.to_string_lossy().starts_with("socket:")).count()
+    }
+
     pub(crate) fn signal(&self, signal: Signal) {
         let id = self.child.as_ref().unwrap().id();
         kill(Pid::from_raw(i32::try_from(id).unwrap()), signal).unwrap();

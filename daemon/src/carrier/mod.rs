@@ -1,26 +1,31 @@
 //! The carrier of trunks follows the life of this process (redundancy rule 4, "fate sharing").
 //!
 //! A switch that sees a link go down sends by another one at once; by silence alone LACP takes three seconds
-//! to find that a host is dead. So a small process beside the daemon holds the other end of a pipe:
+//! to find that a host is dead. So a small process beside the daemon holds the other end of a [`Wire`]:
 //!
 //! ```text
-//!   Guard, a thread: what to guard, then a beat every few ms --pipe--> watch(): the same program, another process
+//!   Guard, a thread: what to guard, then a beat every few ms --wire--> watch(): the same program, another process
 //!                                                                          |
-//!              the pipe is closed without a farewell, or the beats cease --+--> links down
+//!              the wire is closed without a farewell, or the beats cease --+--> links down
 //! ```
 //!
-//! The kernel closes the pipe of a process that dies, however it does. Where frames for an aggregation that
-//! hosts share would go on to arrive, or switches use this host as a cable, a process that stands still is as good
-//! as dead; elsewhere leases see to that. A link of such an aggregation only goes down while another host is heard
-//! that carries it, too: the last one is better slow than gone. Devices that only exist through this process (tap,
-//! memif, vhost-user) lose their carrier by themselves.
+//! The kernel closes the wire of a process that dies, however it does, and with it taps and the connections of memif and
+//! vhost-user; but it frees the memory first, which takes longer than a failover may. So the process beside also looks
+//! whether a silent daemon has begun to end, and holds these connections, too, in order to shut them.
+//!
+//! Where frames for an aggregation that hosts share would go on to arrive, or switches use this host as a cable, a process
+//! that stands still is as good as dead; elsewhere leases see to that. A link of such an aggregation only goes down while
+//! another host is heard that carries it, too: the last one is better slow than gone. A connection cannot be given back, nor
+//! the routes of a tap: those go at death alone.
+
+mod wire;
 
 use std::collections::BTreeSet;
-use std::io::{BufRead as _, Write as _};
 use std::os::unix::process::parent_id;
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::path::Path;
+use std::process::{Child, Command};
+use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
-use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
@@ -34,12 +39,15 @@ use crate::interface::Interface;
 use crate::leases::Keeper;
 use crate::shared::Shared;
 use crate::transit;
+use wire::{Heard, Wire};
 
 /// The option by which the program becomes the process beside the daemon.
 const OPTION: &str = "--guard-carrier";
 
 /// Between two beats.
 const BEAT: Duration = Duration::from_millis(5);
+/// After so many beats connections are looked for again: a peer may have come back before its link was seen down.
+const CONNECTIONS: u32 = 200;
 /// How often a silent process is looked at.
 const LOOK: Duration = Duration::from_millis(8);
 /// A process that was stopped, or a worker with a core for itself that has not turned, stands still after so long.
@@ -67,9 +75,10 @@ struct Guarded {
 }
 
 impl Guarded {
-    fn of(shared: &Shared, leases: &Keeper) -> Self {
+    /// And the sockets by which trunks in shared memory are connected now.
+    fn of<'a>(shared: &'a Shared, leases: &Keeper) -> (Self, BTreeSet<&'a Path>) {
         let site = shared.site();
-        let mut guarded = Self::default();
+        let (mut guarded, mut connected) = (Self::default(), BTreeSet::new());
         let transit = transit::members(&site.topology, &site.view);
         for trunk in site.topology.trunks.values().filter(|trunk| trunk.admin.is_up()) {
             let hosts = site.topology.lag_of_trunk(trunk).map(Lag::hosts).unwrap_or_default();
@@ -79,8 +88,12 @@ impl Guarded {
             let interfaces = here.filter_map(|link| site.view.interface_id(&link.interface));
             for id in interfaces {
                 let interface = shared.interfaces.get(id.index());
+                connected.extend(interface.filter(|one| one.is_up()).and_then(Interface::socket));
                 let Some(index) = interface.and_then(Interface::kernel_index) else { continue };
                 guarded.all.insert(index);
+                if interface.is_some_and(Interface::is_tap) {
+                    continue;
+                }
                 if is_replaceable {
                     guarded.shared.insert(index);
                 } else if transit.contains(&id) {
@@ -88,14 +101,14 @@ impl Guarded {
                 }
             }
         }
-        guarded
+        (guarded, connected)
     }
 
     fn line(&self) -> String {
         let list =
             |links: &Links| links.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
         let Self { all, shared, cables, down } = self;
-        format!("{} {} {} {}\n", list(all), list(shared), list(cables), list(down))
+        format!("{} {} {} {}", list(all), list(shared), list(cables), list(down))
     }
 
     /// The opposite of [`Self::line`]; `None` for anything else.
@@ -119,14 +132,14 @@ impl Guarded {
 }
 
 /// What a process that ends in order says.
-const FAREWELL: &str = "bye\n";
+const FAREWELL: &str = "bye";
 
 /// The daemon's end.
 #[derive(Debug)]
 pub struct Guard {
     process: Child,
     /// Until a thread has it.
-    pipe: Option<ChildStdin>,
+    wire: Option<Wire>,
     stop: Arc<AtomicBool>,
     thread: Option<JoinHandle<()>>,
 }
@@ -137,10 +150,9 @@ impl Guard {
     /// # Errors
     /// The system has no room for another process.
     pub fn start() -> std::io::Result<Self> {
-        let mut process =
-            Command::new("/proc/self/exe").arg(OPTION).stdin(Stdio::piped()).spawn()?;
-        let pipe = process.stdin.take();
-        Ok(Self { process, pipe, stop: Arc::default(), thread: None })
+        let (wire, far_end) = Wire::new()?;
+        let process = Command::new("/proc/self/exe").arg(OPTION).stdin(far_end).spawn()?;
+        Ok(Self { process, wire: Some(wire), stop: Arc::default(), thread: None })
     }
 
     /// Guards the trunks of this host from now on.
@@ -148,7 +160,7 @@ impl Guard {
     /// # Errors
     /// The system has no room for another thread.
     pub fn follow(&mut self, shared: Arc<Shared>, leases: Arc<Keeper>) -> std::io::Result<()> {
-        let Some(pipe) = self.pipe.take() else { return Ok(()) };
+        let Some(wire) = self.wire.take() else { return Ok(()) };
         // It was started before the CPUs were shared out, and would interrupt a worker with every beat.
         if shared.workers.iter().any(|worker| worker.is_alone)
             && let Err(error) = keep_beside(self.process.id())
@@ -158,7 +170,7 @@ impl Guard {
         let stopped = Arc::clone(&self.stop);
         let thread = std::thread::Builder::new().name("sluice-beat".to_owned());
         let thread = thread.spawn(move || {
-            if let Err(error) = beat((&shared, &leases), &stopped, pipe) {
+            if let Err(error) = beat((&shared, &leases), &stopped, &wire) {
                 tracing::error!(%error, "nobody takes trunks down if this process dies");
             }
         })?;
@@ -174,8 +186,8 @@ impl Drop for Guard {
             // It does not panic; and if it has, there is nothing left to stop.
             let _ = thread.join();
         }
-        // Without a thread nothing is guarded yet, and a closed pipe does no harm.
-        drop(self.pipe.take());
+        // Without a thread nothing is guarded yet, and a closed wire does no harm.
+        drop(self.wire.take());
         let _ = self.process.wait();
     }
 }
@@ -194,18 +206,24 @@ fn keep_beside(process: u32) -> std::io::Result<()> {
 fn beat(
     (shared, leases): (&Shared, &Keeper),
     stop: &AtomicBool,
-    mut pipe: ChildStdin,
+    wire: &Wire,
 ) -> std::io::Result<()> {
     let _ = rte_rs::wake_promptly();
     let mut looks: Vec<Look> = shared.workers.iter().map(|_| Look::default()).collect();
-    let mut was_down = Links::new();
+    let (mut was_down, mut were_connected, mut beats) = (Links::new(), BTreeSet::new(), 0_u32);
     while !stop.load(Ordering::Relaxed) {
-        let mut guarded = Guarded::of(shared, leases);
+        let (mut guarded, connected) = Guarded::of(shared, leases);
+        beats = beats.wrapping_add(1);
+        if connected != were_connected || beats.is_multiple_of(CONNECTIONS) && !connected.is_empty()
+        {
+            wire.hand_connections(&connected)?;
+            were_connected = connected;
+        }
         for (look, worker) in looks.iter_mut().zip(&shared.workers) {
             let patience = if worker.is_alone { PATIENCE } else { PATIENCE_SHARED };
             guarded.down.extend(guarded.lost(look.still_for(worker.turned_at()), patience));
         }
-        pipe.write_all(guarded.line().as_bytes())?;
+        wire.say(&guarded.line())?;
         if guarded.down != was_down {
             if was_down.is_empty() {
                 tracing::warn!("a worker stands still: links that others can replace go down");
@@ -214,7 +232,7 @@ fn beat(
         }
         std::thread::sleep(BEAT);
     }
-    pipe.write_all(FAREWELL.as_bytes())
+    wire.say(FAREWELL)
 }
 
 /// How a worker looked at the last beat.
@@ -243,28 +261,19 @@ pub fn watch() {
     let _ = ends.thread_block();
     // Without it, what happens when the daemon dies may come from disk. The daemon says so if that is not allowed.
     let _ = rte_rs::lock_code();
-    let (lines, heard) = mpsc::channel();
-    std::thread::spawn(move || {
-        let _ = rte_rs::wake_promptly();
-        for line in std::io::stdin().lock().lines() {
-            if line.map_or(true, |line| lines.send(line).is_err()) {
-                break;
-            }
-        }
-    });
     let _ = rte_rs::wake_promptly();
     let daemon = parent_id();
-    let mut guarded = Guarded::default();
+    let (mut guarded, mut far_end) = (Guarded::default(), wire::FarEnd::default());
     let (mut silence, mut down) = (Duration::ZERO, Links::new());
     loop {
-        let lost = match heard.recv_timeout(LOOK) {
-            Ok(line) if line == FAREWELL.trim_end() => return set(&down, KernelLink::set_up),
-            Ok(line) => {
+        let lost = match far_end.hear(LOOK) {
+            Heard::Line(line) if line == FAREWELL => return set(&down, KernelLink::set_up),
+            Heard::Line(line) => {
                 silence = Duration::ZERO;
                 guarded = Guarded::parse(&line).unwrap_or(guarded);
                 guarded.down.clone()
             }
-            Err(mpsc::RecvTimeoutError::Timeout) => {
+            Heard::Nothing => {
                 silence += LOOK;
                 match Doing::of(daemon) {
                     Doing::Ending => break,
@@ -272,7 +281,7 @@ pub fn watch() {
                     Doing::Other => guarded.lost(silence, PATIENCE_BUSY),
                 }
             }
-            Err(mpsc::RecvTimeoutError::Disconnected) => break,
+            Heard::Closed => break,
         };
         if lost != down {
             set(&lost.difference(&down).copied().collect(), KernelLink::set_down);
@@ -287,8 +296,9 @@ pub fn watch() {
             down = lost;
         }
     }
+    let has_connections = far_end.shut_connections();
     // A start that fails has nothing to guard yet, and says itself why.
-    if !guarded.all.is_empty() {
+    if has_connections || !guarded.all.is_empty() {
         set(&guarded.all, KernelLink::set_down);
         tracing::error!(process = daemon, "sluiced is gone: the links of its trunks are down");
     }
@@ -297,7 +307,7 @@ pub fn watch() {
 /// What a process does, as far as it matters here.
 #[derive(Debug, PartialEq, Eq)]
 enum Doing {
-    /// It has begun to end. Until the kernel closes its pipe it frees the memory first, of which a large MAC
+    /// It has begun to end. Until the kernel closes its wire it frees the memory first, of which a large MAC
     /// table has much.
     Ending,
     /// By a signal, or a debugger.
@@ -336,16 +346,18 @@ fn set(links: &Links, change: impl Fn(&KernelLink) -> Result<(), rte_rs::Errno>)
 
 #[cfg(test)]
 mod tests {
+    use std::process::Stdio;
+
     use super::*;
 
     #[test]
-    fn what_is_guarded_survives_the_pipe() {
+    fn what_is_guarded_survives_the_wire() {
         let (shared, cables, down) = (Links::from([17]), Links::from([4, 5]), Links::from([17]));
         let some = Guarded { all: Links::from([3, 4, 5, 17]), shared, cables, down };
         for guarded in [Guarded::default(), some] {
-            assert_eq!(guarded.line().lines().next().and_then(Guarded::parse), Some(guarded));
+            assert_eq!(Guarded::parse(&guarded.line()), Some(guarded));
         }
-        assert_eq!(FAREWELL.lines().next().and_then(Guarded::parse), None);
+        assert_eq!(Guarded::parse(FAREWELL), None);
     }
 
     #[test]
