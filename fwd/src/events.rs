@@ -97,9 +97,18 @@ pub enum Seen {
     Standby(InterfaceId),
     /// It is for a station that is known to be in a segment of another host, and came by a tunnel, so it was
     /// dropped. The place is the segment's.
-    Distant,
+    Distant(Copies),
     /// It was to be flooded, whether anybody was there or not; the place is that which it came from.
-    Flooded,
+    Flooded(Copies),
+}
+
+/// Whether other hosts have got a frame, too.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Copies {
+    /// Its sender took its destination to be behind this host.
+    HereAlone,
+    /// They have, or may have.
+    Elsewhere,
 }
 
 /// A frame for the protocol thread.

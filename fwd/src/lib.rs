@@ -33,7 +33,7 @@ pub mod underlay;
 
 pub use aftermath::Aftermath;
 pub use events::{
-    DropSample, PROTOCOL_OCTETS, PUNT_OCTETS, ProtocolEvent, ProtocolFrame, PuntFrame,
+    Copies, DropSample, PROTOCOL_OCTETS, PUNT_OCTETS, ProtocolEvent, ProtocolFrame, PuntFrame,
     SAMPLE_OCTETS, Seen, Sight,
 };
 pub use frame::{BURST, Frame, FrameBurst, Io};

@@ -15,7 +15,7 @@ use bridge_model::compile::{PassingRole, PassingTable};
 use bridge_model::handover::{FrameDigest, Side};
 use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId};
 use bridge_model::wire::ethernet::{ADDRESSES_LEN, TAG_LEN};
-use fwd::{Seen, Sight};
+use fwd::{Copies, Seen, Sight};
 
 /// How long a word waits before it counts: it may name a frame that this host is about to carry, and an equal one may be
 /// among those that are kept. Kept frames are looked at as often.
@@ -142,40 +142,32 @@ impl Passing {
             }
             return Vec::new();
         }
-        match sight.seen {
+        let (copies, is_known) = match sight.seen {
             Seen::Standby(interface) => {
-                self.on_trunk(now, (interface, sight.image), frame).into_iter().collect()
+                return self.on_trunk(now, (interface, sight.image), frame).into_iter().collect();
             }
-            Seen::Distant => {
-                let is_it = |vlan: &&mut Vlan| (vlan.table.fid, vlan.table.member) == place;
-                let Some(vlan) = self.vlans.iter_mut().find(is_it) else { return Vec::new() };
-                let source = frame.get(6..12).and_then(|source| source.try_into().ok());
-                if vlan.taught.len() < TAUGHT {
-                    vlan.taught.extend::<Option<[u8; 6]>>(source);
-                }
-                vec![vlan.to_fabric(frame)]
-            }
-            Seen::Flooded => {
-                self.flooded(now, sight, place, frame);
-                Vec::new()
-            }
-        }
-    }
-
-    fn flooded(&mut self, now: Duration, sight: Sight, place: (Fid, MemberId), frame: &[u8]) {
+            Seen::Distant(copies) => (copies, true),
+            Seen::Flooded(copies) => (copies, false),
+        };
+        let mut steps = Vec::new();
         for vlan in self.vlans.iter_mut().filter(|vlan| vlan.table.fid == place.0) {
-            let side = if vlan.table.member == place.1 { Side::Fabric } else { Side::Bridge };
-            match (vlan.role_in(sight.image), side) {
-                (Some(PassingRole::Leaver), Side::Bridge) => {
-                    self.own.extend(vlan.name(now, side, frame))
-                }
-                (Some(PassingRole::Heir), Side::Bridge) => vlan.keep(now, side, frame),
-                (Some(PassingRole::Holder), _) if !vlan.waiting.is_empty() => {
+            // The place is where a known station is, and else where the frame is from.
+            let side = match (is_known, vlan.table.member == place.1) {
+                (true, false) => continue,
+                (false, true) => Side::Fabric,
+                _ => Side::Bridge,
+            };
+            match (vlan.role_in(sight.image), side, copies) {
+                (Some(PassingRole::Holder), ..) if !vlan.waiting.is_empty() => {
                     vlan.count_carried(&mut self.left, side, frame);
                 }
-                _ => {}
+                (Some(PassingRole::Holder) | None, ..) | (_, Side::Fabric, _) => {}
+                (_, _, Copies::HereAlone) => steps.push(vlan.send_on(frame)),
+                (Some(PassingRole::Leaver), ..) => self.own.extend(vlan.name(now, side, frame)),
+                (Some(PassingRole::Heir), ..) => vlan.keep(now, side, frame),
             }
         }
+        steps
     }
 
     /// Other hosts have got these frames and not carried them.
@@ -312,6 +304,15 @@ impl Vlan {
             });
         }
         steps
+    }
+
+    /// A frame that no other host has. The switch learns from it that its source is here.
+    fn send_on(&mut self, frame: &[u8]) -> Step {
+        let source = frame.get(6..12).and_then(|source| source.try_into().ok());
+        if self.taught.len() < TAUGHT {
+            self.taught.extend::<Option<[u8; 6]>>(source);
+        }
+        self.to_fabric(frame)
     }
 
     fn to_fabric(&self, frame: &[u8]) -> Step {

@@ -142,6 +142,11 @@ impl PeerImage {
         })
     }
 
+    /// It says which frames it has flooded, as foreign endpoints do not.
+    pub(crate) const fn is_host(&self) -> bool {
+        self.mark_mask != 0
+    }
+
     /// What it gets with a frame of a bridge: `mark:8 | VNI:24`.
     #[inline]
     pub(crate) fn key(&self, vni: u32, mark: Mark) -> u32 {

@@ -11,9 +11,9 @@ use super::admit::{Parsed, Shape};
 use super::egress::{Aim, Egress, Ingress, Origin, Outgoing};
 use super::lookup::{Destination, destination};
 use super::{NO_INTERFACE, Worker};
-use crate::events::Seen;
+use crate::events::{Copies, Seen};
 use crate::frame::{Frame, Io};
-use crate::image::{ClassEntry, ClassWord, Image, MemberImage};
+use crate::image::{ClassEntry, ClassWord, Image, MemberImage, PeerImage};
 use crate::mac::Scalar;
 use crate::publication::Installed;
 
@@ -35,12 +35,14 @@ impl<F: Frame> Egress<F> {
                 let seen = (Seen::Standby(interface), image.epoch());
                 self.protocol.passing(seen, NOWHERE, (bytes, 0));
             }
-            // What was flooded others have, too.
-            DropReason::SplitHorizon if !parsed.is_group() && !parsed.class.mark.is_flooded() => {
+            DropReason::SplitHorizon if !parsed.is_group() => {
                 let fid = parsed.class.word.fid();
                 let hit = image.mac.find(Scalar, image.mac.hash(fid, parsed.dst));
                 if let Some(hit) = hit.filter(|_| image.fid(fid).is_passing) {
-                    let (seen, place) = ((Seen::Distant, image.epoch()), (fid, hit.member()));
+                    let is_flooded = parsed.class.mark.is_flooded();
+                    let copies = if is_flooded { Copies::Elsewhere } else { Copies::HereAlone };
+                    let (seen, place) =
+                        ((Seen::Distant(copies), image.epoch()), (fid, hit.member()));
                     self.protocol.passing(seen, place, (bytes, parsed.shape.pop()));
                 }
             }
@@ -53,7 +55,13 @@ impl<F: Frame> Egress<F> {
     pub(super) fn tell_flooded(&mut self, image: &Image, frame: &F, parsed: &Parsed) {
         let word = parsed.class.word;
         let place = (word.fid(), word.member());
-        let seen = (Seen::Flooded, image.epoch());
+        let tunnel = image.member(parsed.class.members, word.member()).filter(|by| !by.is_local());
+        let sender = tunnel.and_then(|tunnel| image.peers.get(tunnel.as_tunnel().0));
+        let is_alone = sender.is_some_and(PeerImage::is_host)
+            && !parsed.class.mark.is_flooded()
+            && !parsed.is_group();
+        let copies = if is_alone { Copies::HereAlone } else { Copies::Elsewhere };
+        let seen = (Seen::Flooded(copies), image.epoch());
         self.protocol.passing(seen, place, (frame.bytes(), parsed.shape.pop()));
     }
 }

@@ -10,6 +10,8 @@ const GUEST: MemberId = MemberId(4);
 const BROADCAST: [u8; 6] = [0xff; 6];
 const SERVER: [u8; 6] = [2, 0, 0, 0, 0, 1];
 const MACHINE: [u8; 6] = [2, 0, 0, 0, 0, 2];
+const DISTANT: Seen = Seen::Distant(Copies::HereAlone);
+const FLOODED: Seen = Seen::Flooded(Copies::Elsewhere);
 
 fn table(role: PassingRole) -> PassingTable {
     PassingTable {
@@ -75,7 +77,7 @@ impl Host {
     }
 
     fn in_bridge(&mut self, frame: &[u8]) {
-        assert_eq!(self.sees(Seen::Flooded, GUEST, frame), []);
+        assert_eq!(self.sees(FLOODED, GUEST, frame), []);
     }
 
     fn hears(&mut self, other: &mut Self) {
@@ -149,7 +151,7 @@ fn the_old_host_names_frames_for_a_while_after_each_move() {
     host.now += STALE;
     host.becomes(PassingRole::Leaver);
     host.in_bridge(&frame(BROADCAST, MACHINE, 1));
-    host.sees(Seen::Flooded, SEGMENT, &frame(BROADCAST, SERVER, 2));
+    host.sees(FLOODED, SEGMENT, &frame(BROADCAST, SERVER, 2));
     assert_eq!(host.passing.take_left().len(), 1, "what is in the bridge from there was carried");
     host.now += STALE;
     host.in_bridge(&frame(BROADCAST, MACHINE, 3));
@@ -160,7 +162,7 @@ fn the_old_host_names_frames_for_a_while_after_each_move() {
 fn a_frame_for_one_station_goes_on_at_once_by_the_host_that_has_it() {
     let (up, down) = (frame(SERVER, MACHINE, 1), frame(MACHINE, SERVER, 2));
     let mut leaver = Host::new(PassingRole::Leaver);
-    assert!(matches!(leaver.sees(Seen::Distant, SEGMENT, &up)[..], [Step::ToFabric(..)]));
+    assert!(matches!(leaver.sees(DISTANT, SEGMENT, &up)[..], [Step::ToFabric(..)]));
     assert!(matches!(leaver.on_trunk(&down)[..], [Step::ToBridge(..)]));
     assert_eq!(leaver.on_trunk(&frame(BROADCAST, SERVER, 3)), [], "the other host has it, too");
 
@@ -170,8 +172,28 @@ fn a_frame_for_one_station_goes_on_at_once_by_the_host_that_has_it() {
         [],
         "the switch does not know the machine: both hosts have it"
     );
-    assert!(matches!(heir.sees(Seen::Distant, SEGMENT, &up)[..], [Step::ToFabric(..)]));
+    assert!(matches!(heir.sees(DISTANT, SEGMENT, &up)[..], [Step::ToFabric(..)]));
     assert!(matches!(heir.on_trunk(&down)[..], [Step::ToBridge(..)]), "now it sends it here alone");
+}
+
+#[test]
+fn a_frame_for_a_station_that_some_hosts_have_forgotten_goes_on_once() {
+    let (mut heir, mut leaver) = heir_and_leaver();
+    let [sent, flooded, other] = [1, 2, 3].map(|number| frame(SERVER, MACHINE, number));
+    let unknown = Seen::Flooded(Copies::HereAlone);
+    for host in [&mut heir, &mut leaver] {
+        assert!(matches!(host.sees(unknown, GUEST, &sent)[..], [Step::ToFabric(..)]));
+        assert_eq!(host.sees(unknown, SEGMENT, &sent), [], "it is from there");
+    }
+    // Its sender has, and the old host has not.
+    heir.in_bridge(&flooded);
+    heir.in_bridge(&other);
+    assert_eq!(leaver.sees(Seen::Distant(Copies::Elsewhere), SEGMENT, &flooded), []);
+    assert_eq!(leaver.sees(Seen::Distant(Copies::Elsewhere), GUEST, &other), []);
+    heir.hears(&mut leaver);
+    heir.becomes(PassingRole::Holder);
+    assert_eq!(heir.sees(unknown, GUEST, &sent), [], "its worker has flooded it");
+    assert_eq!(heir.after(SETTLED), [to_fabric(&flooded)]);
 }
 
 #[test]
@@ -182,7 +204,7 @@ fn frames_of_other_vlans_and_domains_are_none_of_it() {
     leaver.sees(Seen::Standby(TRUNK), SEGMENT, &other);
     leaver.sees(Seen::Standby(InterfaceId(9)), SEGMENT, &tagged(&frame(BROADCAST, SERVER, 2)));
     leaver.sees(Seen::Standby(TRUNK), SEGMENT, &[0xff; 13]);
-    let sight = Sight { seen: Seen::Flooded, image: leaver.image, missed: false };
+    let sight = Sight { seen: FLOODED, image: leaver.image, missed: false };
     leaver.passing.take(leaver.now, sight, (Fid(8), GUEST), &frame(BROADCAST, SERVER, 3));
     assert_eq!(leaver.passing.take_left(), []);
 }
@@ -196,9 +218,9 @@ fn what_a_worker_has_carried_counts_as_carried_whatever_this_side_knows_of_its_i
     heir.hears(&mut leaver);
     let (old, new) = (heir.image, Epoch(heir.image.0 + 1));
     // One worker forwards the VLAN already, another one not yet.
-    heir.sees_in(new, Seen::Flooded, GUEST, &carried);
+    heir.sees_in(new, FLOODED, GUEST, &carried);
     heir.is_told(PassingRole::Holder);
-    heir.sees_in(old, Seen::Flooded, GUEST, &left);
+    heir.sees_in(old, FLOODED, GUEST, &left);
     heir.passing.runs();
     assert_eq!(heir.after(SETTLED), [to_fabric(&left)]);
 }
@@ -216,7 +238,7 @@ fn equal_frames_are_counted_and_not_taken_for_each_other() {
         heir.becomes(PassingRole::Holder);
         heir.hears(&mut leaver);
         assert_eq!(heir.after(MS), [], "the word is ahead of the worker");
-        let sight = Sight { seen: Seen::Flooded, image: heir.image, missed };
+        let sight = Sight { seen: FLOODED, image: heir.image, missed };
         heir.passing.take(heir.now, sight, (FID, GUEST), told);
         assert_eq!(heir.after(SETTLED), []);
     }
