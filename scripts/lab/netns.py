@@ -68,6 +68,13 @@ def run_ahead(pid=0):
         os.setpriority(os.PRIO_PROCESS, pid, -10)
 
 
+def stolen_seconds():
+    """For how long the CPUs of this machine, if it is a virtual one, have waited for real ones since it started; of all
+    together. Whatever runs here stands still meanwhile, the threads that hold leases too."""
+    with open("/proc/stat", encoding="ascii") as file:
+        return int(file.readline().split()[8]) / os.sysconf("SC_CLK_TCK")
+
+
 @contextlib.contextmanager
 def held_up(thread):
     """One thread of another process, by its id, stands still for the body. A signal would stop all of them."""

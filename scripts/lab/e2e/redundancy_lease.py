@@ -16,7 +16,7 @@ import random
 import time
 
 from .. import figures
-from ..netns import LabError, wait_until
+from ..netns import LabError, stolen_seconds, wait_until
 from ..tally import PER_SECOND
 from . import aftermath
 from .pair import DOWN, DOWN_ONE, GATEWAYS, REARMED_SECONDS, UP, UP_ONE, WITNESS, Pair
@@ -152,7 +152,8 @@ class Fault:
 
     during: dict  # way: Outcome
     after: dict
-    trouble: str = ""  # why it does not count as survived
+    trouble: str  # why it does not count as survived, if so
+    stolen_ms: float  # CPU time that the machine itself did not get meanwhile
 
     @property
     def once(self):
@@ -178,6 +179,7 @@ class Fault:
     def __str__(self):
         lines = [f"{when}, {way}: {outcome}" for when, part in (("during", self.during), ("after", self.after))
                  for way, outcome in part.items()]
+        lines.append(f"the hypervisor took {self.stolen_ms:.0f} ms of CPU time meanwhile")
         return "\n".join([self.trouble, *lines] if self.trouble else lines)
 
 
@@ -189,7 +191,7 @@ def _extra(outcome):
 def play(pair, cause):
     """Has something fail, waits for the streams, mends it, and waits until all is ready for the next."""
     streams = pair.streams
-    first = streams.mark()
+    first, stolen = streams.mark(), stolen_seconds()
     undo = cause()
     time.sleep(_LASTS)
     trouble = "" if streams.wait_flow(0.2, _PATIENCE, first) else "the streams did not pass until it was over"
@@ -202,7 +204,8 @@ def play(pair, cause):
         trouble = str(error)
     last = streams.settled()
     return Fault({way: streams.outcome(way, first, middle) for way in streams.ways},
-                 {way: streams.outcome(way, middle, last) for way in streams.ways}, trouble)
+                 {way: streams.outcome(way, middle, last) for way in streams.ways}, trouble,
+                 (stolen_seconds() - stolen) * 1000)
 
 
 def judge(report, what, fault):
@@ -299,7 +302,7 @@ def random_faults(report, pair, count, seed):
         fault = play(pair, lambda: kinds[kind](target))
         what = f"{number}: {kind} {target}" + (", which forwards" if target == forwards else "")
         faults.setdefault(kind, []).append(fault)
-        report.say(f"{what}: gap {fault.gap_ms:.0f} ms, lost {fault.lost_ms:.0f} ms")
+        report.say(f"{what}: gap {fault.gap_ms:.0f} ms, lost {fault.lost_ms:.0f} ms, stolen {fault.stolen_ms:.0f} ms")
         if not fault.once:
             doubled.append(f"{what}\n{fault}")
         if fault.trouble:
@@ -323,7 +326,9 @@ def summarize(report, kind, faults):
 def judge_loss(report, what, faults):
     if LOST_MS < math.inf:
         lost = _rank([fault.lost_ms for fault in faults], 0.99)
-        report.check(f"{what}: {lost:.0f} ms of a stream are lost at p99, of {LOST_MS:.0f}", lost <= LOST_MS)
+        report.check(f"{what}: {lost:.0f} ms of a stream are lost at p99, of {LOST_MS:.0f}", lost <= LOST_MS,
+                     "\n".join(f"{fault.lost_ms:.0f} ms lost, while the hypervisor took {fault.stolen_ms:.0f} ms of CPU time"
+                               for fault in faults if fault.lost_ms > LOST_MS))
 
 
 def _rank(values, share):

@@ -2,7 +2,7 @@
 no frame is twice on the wire.
 
 Each kind of fault is tried once at either gateway; SLUICE_LAB_ROUNDS, as ./scripts/soak mlag has it, says
-how often. A gap may be SLUICE_LAB_GAP_MS long.
+how often. The limits are those of `redundancy_lease`.
 """
 
 import os
@@ -12,7 +12,7 @@ from ..foreign import OpenVswitch
 from ..netns import LabError, run as execute, wait_until
 from ..tally import Place, Tally, Way
 from .pair import DOWN_ONE, GATEWAYS, UP_ONE, VID, Pair, site
-from .redundancy_lease import SPARED, judge, lead, play, steady, summarize
+from .redundancy_lease import SPARED, judge, judge_loss, lead, play, steady, summarize
 
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "1"))
 _EXPLAIN_MS = 300  # a loss that is rare and hard to bring about again: the logs are printed
@@ -140,6 +140,7 @@ def run(report):
         _last(report, bond)
         for what, found in faults.items():
             summarize(report, what, found)
+            judge_loss(report, what, found)
         bond.streams.stop()
         _own_guest(report, bond)
         _without_others(report, bond)
