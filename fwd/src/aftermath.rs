@@ -58,6 +58,12 @@ impl Aftermath {
         self.period.store(period, Relaxed);
     }
 
+    /// Whether they do.
+    #[inline]
+    pub fn is_watched(&self) -> bool {
+        self.period().is_some()
+    }
+
     /// They watch no more, and all is forgotten.
     pub fn end(&self) {
         self.period.store(0, Relaxed);

@@ -222,13 +222,14 @@ impl Feeder {
         if failed == self.known.failed {
             return;
         }
+        if !self.known.has_begun {
+            // First: stations of segments are kept by a host that knows why they are withdrawn.
+            self.leases.tell(Order::Failed(failed.clone()));
+        }
         let before = &self.known.failed.members;
         let newly: BTreeSet<NodeId> = failed.members.difference(before).copied().collect();
         if !newly.is_empty() {
             self.shared.silence(&newly);
-        }
-        if !self.known.has_begun {
-            self.leases.tell(Order::Failed(failed.clone()));
         }
         self.known.failed = failed;
     }

@@ -1,11 +1,12 @@
 //! After this host has begun to forward VLANs (redundancy rules 6 and 7): tells the fabric that the stations of the overlay
-//! are behind its trunks now, and again for those that nothing has come for; then notes with the takeover how that went, and
-//! how many frames came twice.
+//! are behind its trunks now, and again for those that nothing has come for; tells foreign endpoints the same of the stations
+//! of the fabric; then notes with the takeover how that went, and how many frames came twice.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bridge_model::compile::{Domain, Location, Place};
+use bridge_model::compile::{Domain, Place};
+use bridge_model::handover::Side;
 use bridge_model::topology::{VlanLink, VlanSet};
 use bridge_model::types::{Fid, MacAddr, MemberId, Name};
 use bridge_model::wire::rarp;
@@ -20,7 +21,7 @@ use crate::shared::SiteView;
 /// How long traffic is waited for after each round of announcements: any one of them may be lost.
 const WAITS: [Duration; 3] =
     [Duration::from_millis(200), Duration::from_millis(600), Duration::from_millis(400)];
-/// How long it takes to announce a station, at the pace of the protocol thread.
+/// How long it takes to send an announcement, at the pace of the protocol thread.
 const PACE: Duration = Duration::from_micros(100);
 /// Equal frames that are so close are the same one: a busy host is late by less, and stations repeat a question later.
 const SAME_FRAME: Duration = Duration::from_millis(200);
@@ -59,8 +60,8 @@ impl Control {
     pub(super) fn follow_aftermath(&mut self, now: Duration) {
         let Some(mut watch) = self.aftermath.take_if(|watch| now >= watch.due) else { return };
         if let Some(wait) = WAITS.get(watch.rounds).filter(|_| !watch.opened.is_empty()) {
-            let stations = u32::try_from(self.announce(&mut watch)).unwrap_or(u32::MAX);
-            (watch.rounds, watch.due) = (watch.rounds + 1, now + *wait + PACE * stations);
+            let frames = u32::try_from(self.announce(&mut watch)).unwrap_or(u32::MAX);
+            (watch.rounds, watch.due) = (watch.rounds + 1, now + *wait + PACE * frames);
         } else if self.quiesced {
             // Not before: a takeover is noted when all workers forward.
             return self.end_watch(&watch);
@@ -68,38 +69,42 @@ impl Control {
         self.aftermath = Some(watch);
     }
 
-    /// One round, and of how many stations. Those of the VLANs' own segments are none of them, whoever forwards these.
+    /// One round, and of how many frames.
     fn announce(&self, watch: &mut Watch) -> usize {
         let (site, aftermath) = (self.shared.site(), self.live.aftermath());
-        let mut trunks: BTreeMap<Fid, Vec<MemberId>> = BTreeMap::new();
-        for (link, fid) in watch.opened.iter().flat_map(|opened| links(&site, opened)) {
-            let domain = Domain::Bridge(link.bridge.clone());
-            let places = Place::trunks_of(&site.topology, &link.key);
-            let places = places.chain([Place::segment(&link.key)]);
-            let members = places.filter_map(|place| site.numbering.member_of(&domain, &place));
-            trunks.entry(fid).or_default().extend(members);
-        }
-        if trunks.is_empty() {
+        let listeners = listeners(&site, &watch.opened);
+        if listeners.is_empty() {
             return 0;
         }
-        let is_outside = |at: &Location| at.vid.is_none();
-        let learning = self.shared.learning.lock();
-        let stations = hottest(learning.learner.entries().filter(|entry| {
-            trunks.contains_key(&entry.fid)
-                && site.numbering.locate(entry.fid, entry.member).as_ref().is_some_and(is_outside)
-        }));
-        drop(learning);
-        let (mut frames, mut count) = (Vec::new(), 0);
-        for EntryView { fid, mac, .. } in stations {
-            if watch.rounds > 0 && aftermath.is_reached(fid, mac) {
-                continue;
+        let audience = |entry: &EntryView| {
+            let listeners = listeners.get(&entry.fid)?;
+            if listeners.trunks.contains(&entry.member) {
+                return (!listeners.foreign.is_empty())
+                    .then_some((Side::Fabric, &listeners.foreign));
             }
-            aftermath.expect(fid, mac);
-            watch.announced.entry(fid).or_default().insert(mac);
+            // Not those of other segments, whoever forwards these.
+            let is_outside = site.numbering.locate(entry.fid, entry.member)?.vid.is_none();
+            is_outside.then_some((Side::Bridge, &listeners.trunks))
+        };
+        let learning = self.shared.learning.lock();
+        let stations =
+            hottest(learning.learner.entries().filter(|entry| audience(entry).is_some()));
+        drop(learning);
+        let mut frames = Vec::new();
+        for entry @ EntryView { fid, mac, .. } in stations {
+            let Some((side, audience)) = audience(&entry) else { continue };
+            // A frame from the overlay would not prove that each foreign endpoint has heard.
+            if side == Side::Bridge {
+                if watch.rounds > 0 && aftermath.is_reached(fid, mac) {
+                    continue;
+                }
+                aftermath.expect(fid, mac);
+                watch.announced.entry(fid).or_default().insert(mac);
+            }
             let frame = rarp::announcement(MacAddr::from_u64(mac));
-            frames.extend(trunks.get(&fid).into_iter().flatten().map(|by| (fid, *by, frame)));
-            count += 1;
+            frames.extend(audience.iter().map(|to| (fid, *to, frame)));
         }
+        let count = frames.len();
         self.protocol.announce(frames);
         count
     }
@@ -125,6 +130,29 @@ impl Control {
         });
         aftermath.end();
     }
+}
+
+/// Who has to hear of the stations of a domain: each of those on the other side.
+#[derive(Debug, Default)]
+struct Listeners {
+    trunks: Vec<MemberId>,
+    /// Other hosts know from the cluster who forwards. These learn it from frames alone.
+    foreign: Vec<MemberId>,
+}
+
+fn listeners(site: &SiteView, opened: &Vids) -> BTreeMap<Fid, Listeners> {
+    let mut all: BTreeMap<Fid, Listeners> = BTreeMap::new();
+    let foreign = site.topology.tunnels.keys().map(|tunnel| Place::Peer(Name::of_peer(tunnel)));
+    let foreign: Vec<Place> = foreign.collect();
+    for (link, fid) in opened.iter().flat_map(|opened| links(site, opened)) {
+        let domain = Domain::Bridge(link.bridge.clone());
+        let member = |place: &Place| site.numbering.member_of(&domain, place);
+        let trunks = Place::trunks_of(&site.topology, &link.key).chain([Place::segment(&link.key)]);
+        let listeners = all.entry(fid).or_default();
+        listeners.trunks.extend(trunks.filter_map(|trunk| member(&trunk)));
+        listeners.foreign = foreign.iter().filter_map(member).collect();
+    }
+    all
 }
 
 /// The links of some VIDs of a gateway bridge, each with the domain that it leads into.

@@ -160,6 +160,13 @@ impl Routes {
         &self.inward[&space]
     }
 
+    /// Whether a member of a space that was looked up is a segment.
+    pub(super) fn is_segment(&self, space: SpaceId, member: MemberId) -> bool {
+        self.inward
+            .get(&space)
+            .is_some_and(|inward| inward.segments.values().any(|one| *one == member))
+    }
+
     fn look_up(&self, space: SpaceId, registry: &Registry) -> Inward {
         let site = &self.site;
         let fid = registry.space_of(space).and_then(|space| {

@@ -196,6 +196,33 @@ fn what_is_learned_behind_a_port_of_this_host_is_announced_if_its_bridge_is_on_o
 }
 
 #[test]
+fn stations_of_a_segment_outlast_their_host_while_rights_move_and_no_others_do() {
+    const GUEST: u64 = 0x0200_0000_0001;
+    const SERVER: u64 = 0x0200_0000_0002;
+    let site = format!(
+        "{SITE}gatewayBridges: [{{name: gw}}]
+trunks: [{{name: t, gatewayBridge: gw, host: gw-b, interface: eth1}}]
+vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
+    );
+    for rights_move in [false, true] {
+        let mut world = World::new(&site);
+        let (space, trunk) = (blue(&mut world.other), world.other.place(&"t".parse().unwrap()));
+        world.other.learned(NOW, space, SERVER, trunk);
+        world.learn_there(GUEST);
+        world.settle();
+        assert!(world.at(SERVER).is_some());
+        if rights_move {
+            world.shared.learning.lock().learner.live().aftermath().begin(1);
+        }
+        world.other.port_gone(trunk);
+        world.forget_there(GUEST);
+        world.settle();
+        assert_eq!((world.at(SERVER).is_some(), world.at(GUEST)), (rights_move, None));
+        assert_eq!(world.shared.learning.lock().learner.announced(), 0, "it ages");
+    }
+}
+
+#[test]
 fn what_another_host_announces_is_in_the_table_until_it_is_withdrawn() {
     let mut world = World::new(SITE);
     world.learn_there(0x0200_0000_0007);

@@ -45,6 +45,8 @@ pub(super) struct Bridge<E> {
     hosts: BTreeMap<NodeId, Name>,
     /// The registry is compared with the whole table.
     comparison: Option<Comparison>,
+    /// Stations were kept that nobody announces any more.
+    has_kept: bool,
     /// Spaces with stations that found no place.
     homeless: BTreeSet<SpaceId>,
     /// Spaces with stations that no limit had room for: another site may have other limits.
@@ -69,6 +71,7 @@ impl<E: Exchange> Bridge<E> {
             looked: None,
             hosts: BTreeMap::new(),
             comparison: Some(Comparison::default()),
+            has_kept: false,
             homeless: BTreeSet::new(),
             crowded: BTreeSet::new(),
             refused: 0,
@@ -84,6 +87,7 @@ impl<E: Exchange> Bridge<E> {
             self.looked = Some(now);
             self.hosts = self.exchange.hosts();
             self.follow_registry();
+            self.follow_kept();
             self.report_refused(now);
         }
         self.follow_site(looks);
@@ -219,6 +223,11 @@ impl<E: Exchange> Bridge<E> {
         if !entries.is_empty() {
             let mut learning = self.shared.learning.lock();
             for entry in entries {
+                if self.outlasts_its_host(&learning.learner, &entry) {
+                    learning.learner.keep(entry.fid, entry.mac);
+                    self.has_kept = true;
+                    continue;
+                }
                 match learning.learner.share(entry.fid, entry.mac, entry.member) {
                     Told::Done | Told::Static => {}
                     Told::NoPlace => {
@@ -232,6 +241,22 @@ impl<E: Exchange> Bridge<E> {
             }
         }
         count > 0 || has_more
+    }
+
+    /// A host that loses the right to forward withdraws the stations of its segments, which have not moved. Without them all
+    /// hosts would flood, just when one has the work of two.
+    fn outlasts_its_host(&self, learner: &Learner, entry: &Entry) -> bool {
+        let known = || learner.get(entry.fid, entry.mac);
+        entry.member.is_none()
+            && learner.live().aftermath().is_watched()
+            && known().is_some_and(|known| self.routes.is_segment(entry.space, known.member))
+    }
+
+    /// Once rights have moved, what was kept may be behind a trunk of this host, and its own to announce.
+    fn follow_kept(&mut self) {
+        if self.has_kept && !self.shared.learning.lock().learner.live().aftermath().is_watched() {
+            (self.has_kept, self.comparison) = (false, Some(Comparison::default()));
+        }
     }
 
     fn report_refused(&mut self, now: Duration) {

@@ -108,6 +108,11 @@ impl Learner {
         }
     }
 
+    /// A station is announced no longer, and is still where it was: its entry ages from now on, like one that was learned.
+    pub fn keep(&mut self, fid: Fid, mac: IndividualMac) {
+        self.announced.remove(fid, mac.get().to_u64());
+    }
+
     /// Entries that went although their stations are announced: those that aged, elsewhere than the
     /// announcements say, and static ones.
     pub(super) fn bring_back(&mut self, lapsed: Vec<(Fid, u64)>) {

@@ -62,7 +62,7 @@ impl<I: Io> Burst for Job<'_, I> {
         }
         let (class, count) = (class.as_ref().filter(|_| !stands_by), frames.len().min(BURST));
         known::note_sightings(image, scratch, (class, count), &egress.counters);
-        if image.live.aftermath.period().is_some() {
+        if image.live.aftermath.is_watched() {
             aftermath::arrived(&image.live.aftermath, scratch, count);
         }
         io.passed(Stage::Classify);

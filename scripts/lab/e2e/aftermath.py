@@ -1,21 +1,29 @@
-"""What the gateway that takes over says of it, against what is on the wire: which stations it had to announce again, and
-which frames came twice.
+"""What the gateway that takes over announces, and what it says of that against what is on the wire: which stations it had to
+announce again, and which frames came twice.
 """
 
 import contextlib
+import json
 
 from .. import numbered
 from ..capture import Port
+from ..foreign import KernelBridge
 from ..netns import run as execute, wait_until
-from .pair import COMPUTE, GATEWAYS, VID
+from .pair import COMPUTE, GATEWAYS, VID, VNI
 
 _RARP = 0x8035
-SILENT, UNWANTED, DOUBLED = 200, 201, 202  # stations: the server sends to the first alone
+SILENT, UNWANTED, DOUBLED, ON_SEGMENT = range(200, 204)  # stations
 
 
 def run(report, pair):
+    """It ends the streams: these stations are silent."""
+    _missed(report, pair)
+    _foreign(report, pair)
+
+
+def _missed(report, pair):
     """The switch misses the first announcement of a station that says nothing, and goes on to send to the old gateway,
-    whose link is up. It ends the streams."""
+    whose link is up."""
     old = pair.forwarder()
     name = next(gateway for gateway in GATEWAYS if gateway != old)
     pair.streams.stop()
@@ -55,3 +63,34 @@ def run(report, pair):
                      seen and (seen.get("reached"), seen.get("duplicates"), seen.get("doubledVids"))
                      == (1, "1", [{"first": VID, "last": VID}]), seen)
         heal()
+
+
+def _foreign(report, pair):
+    """The kernel's VXLAN device knows nothing of the cluster, and sends to the gateway by which it last heard a station."""
+    leg = pair.fabric.kernel_host("k-4", 4, capture=False)
+    kernel = KernelBridge(leg, VNI)
+    gateways = {pair.fabric.legs[name].address(4): name for name in GATEWAYS}
+    pair.streams = None
+    pair.gateways[GATEWAYS[0]].apply(json.dumps(
+        {"tunnels": [{"name": "k-4", "zone": "dc", "remote": leg.address(4), "bridges": ["web"]}]}))
+    station = numbered.address(ON_SEGMENT)
+
+    def sends_to():
+        return gateways.get(kernel.learned().get(station))
+
+    def is_known_everywhere():
+        numbered.speak(pair.stations, "server", ON_SEGMENT, VID)
+        return sends_to() and all(station in gateway.cli("fdb", "show").stdout for gateway in pair.gateways.values())
+
+    for what, cause in (("drained", pair.drain), ("killed", pair.kill)):
+        wait_until(pair.is_redundant, 30, 0.1)
+        old = wait_until(is_known_everywhere, 30, 0.2) and sends_to()
+        undo = cause(old)
+        follows = wait_until(lambda old=old: sends_to() not in (old, None), 10)
+        report.check(f"{old} is {what}: a foreign endpoint sends to the other gateway for a station that is silent",
+                     follows, kernel.learned())
+        heir = pair.gateways[next(name for name in GATEWAYS if name != old)]
+        heir.wait_reason("SINGLE_FAILURE")
+        report.check("and that one and the compute host still know the station",
+                     all(station in host.cli("fdb", "show").stdout for host in (heir, pair.gateways[COMPUTE])))
+        undo()
