@@ -342,6 +342,7 @@ impl Agent {
             reports.get(*name).map_or(now.saturating_sub(**since), |heard| heard.age)
         };
         let overview = self.cluster.leases().map(cluster::leases::Leases::overview);
+        let pulse_gap_max = overview.as_ref().map(|overview| overview.held_up_max);
         let members = overview.map(|overview| overview.view.clone()).unwrap_or_default();
         let is_missed = |name: &Name| {
             let member = state.members.by_name(name).and_then(|member| members.get(&member.id));
@@ -365,6 +366,7 @@ impl Agent {
             trouble: self.cluster.trouble(),
             silent,
             unleased: self.unleased.map(|since| self.shared.now().saturating_sub(since)),
+            pulse_gap_max: pulse_gap_max.filter(|gap| !gap.is_zero()),
             unguarded: unguarded(&state),
             drained: drained(&state, now),
             weak: found.weak,

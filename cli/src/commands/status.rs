@@ -97,6 +97,7 @@ fn summary(status: &Status) -> Table {
     if status.peers.is_some() {
         headings.extend(["PEERS UP", "BRIDGE MTU"]);
     }
+    headings.extend(status.pulse_gap_max.map(|_| "PULSE GAP MAX"));
     let mut table = Table::new(&headings);
     let ports = status.ports.unwrap_or_default();
     let macs = status.mac_table.unwrap_or_default();
@@ -117,6 +118,7 @@ fn summary(status: &Status) -> Table {
             octets => octets.to_string(),
         });
     }
+    cells.extend(status.pulse_gap_max.map(|gap| span(Some(&gap))));
     table.row(cells);
     table
 }

@@ -111,6 +111,7 @@ pub(crate) fn degraded_status() -> Status {
         ports: Some(PortCount { total: 3, up: 2 }),
         notes: vec!["no hugepages: functional, not a performance result".to_owned()],
         peers: Some(PeerCount { total: 4, up: 1, effective_mtu_min: 1438 }),
+        pulse_gap_max: Some(Duration { seconds: 0, nanos: 7_000_000 }),
         ..sound_status()
     }
 }

@@ -128,6 +128,8 @@ pub struct Overview {
     pub lease: Option<Duration>,
     /// The longest time of late between two turns of the thread: on a host that is too busy leases are lost that way.
     pub held_up: Duration,
+    /// The same since it began to pulse.
+    pub held_up_max: Duration,
 }
 
 impl std::fmt::Debug for Order {

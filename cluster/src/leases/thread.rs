@@ -56,6 +56,8 @@ pub(super) struct Thread {
     turn: Duration,
     /// The longest time between two turns of late, and when it ended.
     held_up: (Duration, Duration),
+    /// The longest ever of a turn that began with a machine; `None` before the first.
+    held_up_max: Option<Duration>,
 }
 
 /// Runs the calling thread as soon as it wakes, ahead of ordinary ones: it sleeps most of the time. A guard that answers late
@@ -109,6 +111,7 @@ impl Thread {
             drill: None,
             turn: Duration::ZERO,
             held_up: (Duration::ZERO, Duration::ZERO),
+            held_up_max: None,
         }
     }
 
@@ -131,6 +134,9 @@ impl Thread {
 
     fn note_turn(&mut self, now: Duration) {
         let pause = now.saturating_sub(std::mem::replace(&mut self.turn, now));
+        if self.part.is_some() {
+            self.held_up_max = Some(self.held_up_max.map_or(Duration::ZERO, |max| max.max(pause)));
+        }
         let (longest, end) = self.held_up;
         if pause >= longest || now >= end + HELD_UP {
             self.held_up = (pause, now);
@@ -370,6 +376,7 @@ impl Thread {
             committed: node.committed().map_or(Epoch(0), |rights| rights.epoch()),
             lease: node.lease().and_then(|end| end.checked_sub(now)).filter(|left| !left.is_zero()),
             held_up: self.held_up.0,
+            held_up_max: self.held_up_max.unwrap_or_default(),
         });
         if std::mem::take(&mut self.is_hidden) {
             self.desk.failed.ring();

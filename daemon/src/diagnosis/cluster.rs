@@ -103,6 +103,7 @@ mod tests {
     fn what_is_missing_is_named() {
         let minute = Duration::from_secs(60);
         let cluster = ClusterView {
+            pulse_gap_max: None,
             leaderless: Some(minute),
             trouble: None,
             silent: vec!["gw-b".parse().unwrap()],

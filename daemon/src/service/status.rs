@@ -141,5 +141,6 @@ pub(super) fn status(shared: &Shared) -> v1::Status {
         rates: Some(rates(&observed)),
         peers: peers(shared, &site),
         convergence: observed.convergence.view(),
+        pulse_gap_max: observed.cluster.pulse_gap_max.map(duration),
     }
 }

@@ -56,3 +56,4 @@ peers:
   total: 4
   up: 1
   effectiveMtuMin: 1438
+pulseGapMax: 0.007s
