@@ -48,8 +48,9 @@ const OPTION: &str = "--guard-carrier";
 const BEAT: Duration = Duration::from_millis(5);
 /// After so many beats connections are looked for again: a peer may have come back before its link was seen down.
 const CONNECTIONS: u32 = 200;
-/// How often a silent process is looked at.
-const LOOK: Duration = Duration::from_millis(8);
+/// When a beat is overdue, and how often the process is looked at from then on.
+const OVERDUE: Duration = Duration::from_millis(7);
+const LOOK: Duration = Duration::from_millis(2);
 /// A process that was stopped, or a worker with a core for itself that has not turned, stands still after so long.
 const PATIENCE: Duration = Duration::from_millis(15);
 /// For a cable, one hello of a spanning tree: it would find after three that a switch is not heard, and to build it
@@ -266,7 +267,8 @@ pub fn watch() {
     let (mut guarded, mut far_end) = (Guarded::default(), wire::FarEnd::default());
     let (mut silence, mut down) = (Duration::ZERO, Links::new());
     loop {
-        let lost = match far_end.hear(LOOK) {
+        let wait = if silence.is_zero() { OVERDUE } else { LOOK };
+        let lost = match far_end.hear(wait) {
             Heard::Line(line) if line == FAREWELL => return set(&down, KernelLink::set_up),
             Heard::Line(line) => {
                 silence = Duration::ZERO;
@@ -274,7 +276,7 @@ pub fn watch() {
                 guarded.down.clone()
             }
             Heard::Nothing => {
-                silence += LOOK;
+                silence += wait;
                 match Doing::of(daemon) {
                     Doing::Ending => break,
                     Doing::Stopped => guarded.lost(silence, PATIENCE),
@@ -323,14 +325,20 @@ impl Doing {
 
     /// By what proc(5) says.
     fn by(stat: &str) -> Self {
-        /// `PF_EXITING`.
-        const EXITING: u32 = 4;
-        // Behind the name, which may have blanks: state, five numbers, flags.
+        /// `PF_EXITING`, and `PF_SIGNALED`, which it has while its core is dumped.
+        const EXITING: u64 = 0x404;
+        /// It is pending until the process gets a CPU to end with.
+        const KILLED: u64 = 1 << (Signal::SIGKILL as u64 - 1);
+        // Behind the name, which may have blanks: state, five numbers, flags, 21 numbers, pending signals.
         let mut rest = stat.rsplit(')').next().unwrap_or_default().split_whitespace();
         let state = rest.next();
-        let flags: Option<u32> = rest.nth(5).and_then(|flags| flags.parse().ok());
+        let mut has = |skipped, bits: u64| {
+            rest.nth(skipped)
+                .and_then(|all| all.parse().ok())
+                .is_some_and(|all: u64| all & bits != 0)
+        };
         match state {
-            _ if flags.is_some_and(|flags| flags & EXITING != 0) => Self::Ending,
+            _ if has(5, EXITING) || has(21, KILLED) => Self::Ending,
             Some("T" | "t") => Self::Stopped,
             _ => Self::Other,
         }
@@ -394,6 +402,12 @@ mod tests {
         assert_eq!(Doing::by(&stat("T", 0x40_0000)), Doing::Stopped);
         assert_eq!(Doing::by(&stat("T", 0x40_0004)), Doing::Ending);
         assert_eq!(Doing::by(&stat("S", 0x40_0000)), Doing::Other);
+        assert_eq!(Doing::by(&stat("D", 0x40_0400)), Doing::Ending);
+        let pending = |signals| format!("12 (a) R 1 12 12 0 -1 0 {}{signals} 0", "0 ".repeat(21));
+        assert_eq!(
+            [256, 1].map(|signals| Doing::by(&pending(signals))),
+            [Doing::Ending, Doing::Other]
+        );
         assert_eq!(Doing::by(""), Doing::Other);
         assert_eq!(Doing::of(std::process::id()), Doing::Other);
     }

@@ -88,7 +88,9 @@ fn drops_at_once_for_a_peer(kind: &str, peer: &str) {
         NodeFile::parse("peer.toml", &format!("{own}[interfaces.far]\n{peer}\n{socket}")).unwrap();
     let sockets = gateway.sockets_of_guard();
     let peer = bring_up::start(&node, &Environment::default()).unwrap();
-    wait_for("the connection to be guarded", || (gateway.sockets_of_guard() > sockets).then_some(()));
+    wait_for("the connection to be guarded", || {
+        (gateway.sockets_of_guard() > sockets).then_some(())
+    });
     drops_at_once(&gateway, || peer.running.interfaces[0].device.link() == LinkState::Up);
     gateway.wait();
 }
