@@ -72,6 +72,12 @@ impl Control {
     /// One round, and of how many frames.
     fn announce(&self, watch: &mut Watch) -> usize {
         let (site, aftermath) = (self.shared.site(), self.live.aftermath());
+        // What another host forwards by now must not be drawn here again.
+        let open = self.view.leases.as_ref().map(|leases| &leases.open);
+        for (gateway, vids) in &mut watch.opened {
+            let open = open.and_then(|open| open.get(gateway));
+            *vids = open.map(|open| open.intersection(vids)).unwrap_or_default();
+        }
         let listeners = listeners(&site, &watch.opened);
         if listeners.is_empty() {
             return 0;
