@@ -1,7 +1,7 @@
 //! The carrier of trunks follows the life of this process (redundancy rule 4, "fate sharing").
 //!
 //! A switch that sees a link go down sends by another one at once; by silence alone LACP takes three seconds
-//! to find that a host is dead. So a small process beside the daemon holds the other end of a [`Wire`]:
+//! to find that a host is dead. So a small process beside the daemon holds the other end of a `Wire`:
 //!
 //! ```text
 //!   Guard, a thread: what to guard, then a beat every few ms --wire--> watch(): the same program, another process
