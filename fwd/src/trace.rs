@@ -19,7 +19,8 @@ use crate::live::Lease;
 use crate::mac::Scalar;
 use crate::pipeline::{
     Admission, Control, Destination, Parsed, Received, Shape, Source, Tunnelled, admit,
-    admit_inner, answerable, destination, enter, fits, flow_of, judge, open, receive, rewrite,
+    admit_inner, answerable, destination, enter, fits, flow_of, judge, open, receive, redirected,
+    rewrite,
 };
 
 /// One thing that the pipeline finds out or decides.
@@ -101,6 +102,13 @@ pub enum Step {
         /// The station.
         station: MacAddr,
     },
+    /// A host whose trunk has failed has passed the frame on: nothing is learned of its source.
+    SourceElsewhere {
+        /// The station.
+        station: MacAddr,
+    },
+    /// The trunk to the destination's segment has failed, and the frame goes from its tunnel into another.
+    Redirected,
     /// The destination's entry was found.
     DestinationKnown {
         /// Where it leads.
@@ -275,6 +283,7 @@ fn forward(
     let keys = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
     let hit = image.mac.find(Scalar, keys.0);
     steps.push(match judge(image, here, parsed, hit.as_ref()) {
+        _ if parsed.is_redirected() => Step::SourceElsewhere { station },
         Source::Same => Step::SourceKnown { station },
         Source::New => Step::SourceNew { station },
         Source::Moved { from } => Step::SourceMoves { station, from },
@@ -289,13 +298,14 @@ fn forward(
     };
     let mark = parsed.class.mark;
     let one = |mark, to: &MemberImage| copy(image, (fid, mark), frame, parsed.shape, to);
-    match found {
-        Destination::Drop(reason) => Err(reason),
+    let (mark, to) = match found {
+        Destination::Drop(reason) => {
+            let to = redirected(image, reason, parsed).ok_or(reason)?;
+            steps.push(Step::Redirected);
+            (Mark::REDIRECTED, to)
+        }
         Destination::Member(index) => {
-            let to = image.members.get(index).unwrap_or(&MemberImage::UNUSED);
-            let sent = one(mark, to);
-            steps.push(leads_to(to, &sent));
-            Ok(Verdict::Send(vec![sent]))
+            (mark, image.members.get(index).unwrap_or(&MemberImage::UNUSED))
         }
         Destination::Unknown => {
             if let Some((station, answer)) = answer(image, parsed, frame) {
@@ -305,9 +315,12 @@ fn forward(
             steps.push(Step::Floods { unknown: !parsed.is_group() });
             let mut others = image.flood(parsed.class).peekable();
             others.peek().ok_or_else(|| image.why_no_flood(parsed.class))?;
-            Ok(Verdict::Send(others.map(|to| one(mark.flooded(), to)).collect()))
+            return Ok(Verdict::Send(others.map(|to| one(mark.flooded(), to)).collect()));
         }
-    }
+    };
+    let sent = one(mark, to);
+    steps.push(leads_to(to, &sent));
+    Ok(Verdict::Send(vec![sent]))
 }
 
 fn leads_to(to: &MemberImage, sent: &Copy) -> Step {
@@ -429,6 +442,10 @@ impl fmt::Display for Step {
             Self::SourceHeld { station } => {
                 write!(f, "source {station} moves too often: it stays where it is for a while")
             }
+            Self::SourceElsewhere { station } => {
+                write!(f, "source {station} is not learned: the frame was redirected")
+            }
+            Self::Redirected => write!(f, "the trunk to the destination has failed: redirected"),
             Self::DestinationKnown { port, interface } => {
                 write!(f, "destination is behind port {} on interface {interface}", port.index())
             }

@@ -6,7 +6,7 @@ use super::local::{Lease, Local};
 use super::underlay::LocalPeer;
 use super::{
     CompileError, Domain, FidTable, Member, MemberRoute, Note, Numbering, Place, PushTags,
-    TUNNEL_GROUP,
+    Redirect, TUNNEL_GROUP,
 };
 use crate::topology::{
     Ageing, Bridge, GatewayBridge, Kind, LinkKey, ObjectRef, StaticMac, VlanSet,
@@ -24,13 +24,14 @@ struct Planned {
     /// The port by which it is reached.
     port: Name,
     is_flooded_to: bool,
+    redirect: Redirect,
 }
 
 impl Planned {
     fn new(way: Way, port: &Name) -> Self {
         let split_horizon = if matches!(way, Way::Tunnel { .. }) { TUNNEL_GROUP } else { 0 };
         let (segment, port) = (SegmentId::NONE, port.clone());
-        Self { way, split_horizon, segment, port, is_flooded_to: true }
+        Self { way, split_horizon, segment, port, is_flooded_to: true, redirect: Redirect::Never }
     }
 }
 
@@ -171,6 +172,7 @@ impl Plan {
                 let port = &local.underlay.peers[peer.index()].port;
                 let mut planned = Planned::new(Way::Tunnel { peer, vni }, port);
                 planned.is_flooded_to = false;
+                planned.redirect = Redirect::of(local, key);
                 if local.trunks.iter().any(|trunk| trunk.takes_for(key)) {
                     // What comes in by it is still from there.
                     planned.segment = local.segment_id(key);
@@ -250,7 +252,12 @@ fn fid_table(
         Domain::Bridge(name) | Domain::Transparent(name) => local.topology.bridges.get(name),
         Domain::Transit(..) => None,
     };
-    let unused = Member { route: MemberRoute::Retired, split_horizon: 0, segment: SegmentId::NONE };
+    let unused = Member {
+        route: MemberRoute::Retired,
+        split_horizon: 0,
+        segment: SegmentId::NONE,
+        redirect: Redirect::Never,
+    };
     let mut members = vec![unused];
     let mut flood = Vec::new();
     let mut tunnel_mtu: Option<u16> = None;
@@ -272,8 +279,8 @@ fn fid_table(
             }
         };
         if let Some(slot) = members.get_mut(member.index()) {
-            let Planned { split_horizon, segment, .. } = *planned;
-            *slot = Member { route, split_horizon, segment };
+            let Planned { split_horizon, segment, redirect, .. } = *planned;
+            *slot = Member { route, split_horizon, segment, redirect };
         }
         if planned.is_flooded_to {
             flood.push(member);

@@ -8,6 +8,7 @@ mod lags;
 mod local;
 mod numbering;
 mod passing;
+mod redirect;
 mod reserved;
 mod rights;
 mod scope;
@@ -24,6 +25,7 @@ pub use elected::forwarders;
 pub use error::{CompileError, Hosts, Note};
 pub use numbering::{Domain, Location, Numbering, Place};
 pub use passing::{PassingRole, PassingTable};
+pub use redirect::Redirect;
 pub use scope::Scope;
 pub use tables::{
     Class, Encapsulation, FidTable, InterfaceTable, LagTable, MacLimit, Member, MemberRoute,

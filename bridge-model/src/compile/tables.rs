@@ -20,6 +20,7 @@ use std::time::Duration;
 use ipnet::IpNet;
 
 use super::PassingTable;
+use super::Redirect;
 use crate::lacp::GroupConfig;
 use crate::reason::{DropReason, PuntReason};
 use crate::topology::{BfdTimers, TunnelDscp};
@@ -304,6 +305,8 @@ pub struct Member {
     /// What other hosts are told of frames that came in here; [`SegmentId::NONE`]: nothing. What they say so of
     /// does not leave here.
     pub segment: SegmentId,
+    /// What comes by another tunnel and goes on to it all the same.
+    pub redirect: Redirect,
 }
 
 /// How a frame leaves towards a member.
@@ -332,7 +335,7 @@ pub enum MemberRoute {
 }
 
 /// [`Member::split_horizon`] of every [`MemberRoute::Tunnel`], and the group of every frame that came by a
-/// tunnel, whatever member it is from: it never leaves by another one (rule F6).
+/// tunnel, whatever member it is from: it never leaves by another one (rule F6), but for [`Member::redirect`].
 pub const TUNNEL_GROUP: u16 = u16::MAX;
 
 /// The tags that a frame gets on its way out, after those that its class is keyed by were taken off.

@@ -43,9 +43,12 @@ impl Arrival {
         }
     }
 
-    /// Whether other hosts have got a copy of it.
-    pub(super) fn is_flooded(&self) -> bool {
-        matches!(self.entrance, Entrance::Tunnel(_, mark) if mark.is_flooded())
+    /// What the host that it came from says of it.
+    pub(super) fn mark(&self) -> Mark {
+        match self.entrance {
+            Entrance::Port(..) => Mark::NONE,
+            Entrance::Tunnel(_, mark) => mark,
+        }
     }
 
     /// Whether it came by a tunnel.

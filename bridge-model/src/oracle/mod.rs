@@ -45,6 +45,7 @@ use crate::topology::{Ageing, LinkKey, StormControl, Topology};
 use crate::types::{IndividualMac, InterfaceId, MacAddr, Name, VlanId};
 use crate::wire::ethernet::Header;
 use crate::wire::reserved as reserved_addresses;
+use crate::wire::tunnel::Mark;
 
 use classify::{Arrival, Entrance};
 use fdb::Fdb;
@@ -176,7 +177,9 @@ impl Oracle {
             popped: 0,
             storm: StormControl::OFF,
         };
-        self.learn(&arrival, inner.source)?;
+        if inner.mark != Mark::REDIRECTED {
+            self.learn(&arrival, inner.source)?;
+        }
         let transit = Transit::unchanged(&inner.frame, inner.header).with_priority(inner.priority);
         self.forward(&arrival, &transit)
     }

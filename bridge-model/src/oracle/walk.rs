@@ -15,7 +15,7 @@ use super::site::Site;
 use super::storm::{Kind, Way};
 use crate::compile::{Domain, Place};
 use crate::reason::DropReason;
-use crate::topology::{GatewayBridge, LinkKey, StormControl};
+use crate::topology::{GatewayBridge, LinkKey, StormControl, TrunkPort};
 use crate::types::{IndividualMac, InterfaceId, MacAddr, Name, SegmentId, Tpid, VlanId, VlanTag};
 use crate::wire::tunnel::Mark;
 
@@ -33,8 +33,11 @@ impl Oracle {
         }
         match self.look_up(arrival, destination) {
             Some(place) if place == arrival.place => Err(DropReason::Hairpin),
+            Some(place) if self.site.redirects(arrival, &place) => {
+                Ok(self.out(arrival, transit, &[place], None))
+            }
             Some(place) if self.site.returns(arrival, &place) => Err(DropReason::SplitHorizon),
-            Some(place) if arrival.is_flooded() && !self.site.takes_floods(&place) => {
+            Some(place) if arrival.mark().is_flooded() && !self.site.takes_floods(&place) => {
                 Err(DropReason::TrunkStandby)
             }
             Some(place) => Ok(self.out(arrival, transit, &[place], None)),
@@ -92,7 +95,11 @@ impl Oracle {
             Domain::Transit(..) => None,
         };
         let mark = Mark::from(self.site.segment_of(arrival));
-        let mark = if flooded.is_some() { mark.flooded() } else { mark };
+        let mark = match flooded {
+            Some(_) => mark.flooded(),
+            None if arrival.is_tunnelled() => Mark::REDIRECTED,
+            None => mark,
+        };
         let mut leaving = Leaving::default();
         for place in places {
             let tried = match self.site.peer_at(place).zip(bridge) {
@@ -154,6 +161,26 @@ impl Site {
         let is_place = matches!(arrival.place, Place::Segment { .. });
         let key = self.link_key(&arrival.place).filter(|_| is_place);
         key.and_then(|key| self.topology.segments().get(&key).copied()).unwrap_or_default()
+    }
+
+    /// Redundancy rule 6, the one way from a tunnel into another: a peer has sent a frame of its own to this host alone,
+    /// whose trunk to the station's segment has failed. A third host has that segment. Outside of mode `mlag` a foreign
+    /// endpoint's frames do not count: nobody knows whether it has flooded them.
+    fn redirects(&self, arrival: &Arrival, to: &Place) -> bool {
+        let Some((key, host)) = self.link_key(to).zip(self.peer_at(to)) else { return false };
+        let has_failed = |trunk: &TrunkPort| {
+            trunk.gateway_bridge == key.gateway_bridge
+                && self.carries(trunk, key.vid)
+                && self.trunk_is_up(trunk)
+                && self.link_here(trunk).is_some()
+                && self.way_out(trunk).is_none()
+        };
+        let is_host = self.peer_at(&arrival.place).is_some_and(|sender| sender.is_host());
+        arrival.is_tunnelled()
+            && (is_host || self.shares(&self.view.host, &key))
+            && arrival.place != host.place()
+            && arrival.mark() == Mark::NONE
+            && self.topology.trunks.values().any(has_failed)
     }
 
     /// Split horizon: a frame from a tunnel never leaves by another (F6), and two trunks of one VLAN

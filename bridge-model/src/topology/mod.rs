@@ -78,7 +78,7 @@ impl Topology {
     }
 
     /// The number by which hosts tell each other the segment of each VLAN link: its place among those of the
-    /// same bridge. The 128th has none.
+    /// same bridge. The 127th has none.
     pub fn segments(&self) -> BTreeMap<&LinkKey, SegmentId> {
         let mut last: BTreeMap<&Name, u8> = BTreeMap::new();
         let numbered = self.vlan_links.iter().filter_map(|(key, link)| {

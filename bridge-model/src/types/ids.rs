@@ -80,8 +80,8 @@ number! {
 impl SegmentId {
     /// No segment: an access port, or a tunnel.
     pub const NONE: Self = Self(0);
-    /// What fits in a mark.
-    pub const MAX: Self = Self(0x7f);
+    /// What fits in a mark, beside that of a frame that is redirected.
+    pub const MAX: Self = Self(0x7e);
 }
 
 number! {

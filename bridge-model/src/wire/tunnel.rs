@@ -32,11 +32,18 @@ pub struct Mark(pub u8);
 impl Mark {
     /// Nothing is said.
     pub const NONE: Self = Self(0);
+    /// The frame was sent to a host whose trunk has failed, and that one has passed it on. So its source is not behind
+    /// the host that says so. The number is that of no segment.
+    ///
+    /// Only a frame of which nothing was said is passed on: not twice, not one of which other hosts have a copy, and not one
+    /// from a segment, which could then return to it.
+    pub const REDIRECTED: Self = Self(Self::SEGMENT);
     const FLOODED: u8 = 0x80;
+    const SEGMENT: u8 = 0x7f;
 
     /// The frame came in from this segment.
     pub const fn from(segment: SegmentId) -> Self {
-        Self(segment.0 & SegmentId::MAX.0)
+        Self(segment.0 & Self::SEGMENT)
     }
 
     /// The same of a frame of which every host gets a copy.
@@ -47,7 +54,7 @@ impl Mark {
 
     /// The segment that it came in from.
     pub const fn segment(self) -> SegmentId {
-        SegmentId(self.0 & SegmentId::MAX.0)
+        SegmentId(self.0 & Self::SEGMENT)
     }
 
     /// Other hosts got a copy, too: whoever speaks for a shared segment sends it on, and nobody else, even

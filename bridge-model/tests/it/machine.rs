@@ -11,8 +11,8 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bridge_model::compile::{
-    Class, Compiled, HostView, MacLimit, MemberRoute, Numbering, OverLimit, ReservedAction, Scope,
-    StormLimits, StormRate, TUNNEL_GROUP, TaggedClasses, compile,
+    Class, Compiled, FidTable, HostView, MacLimit, MemberRoute, Numbering, OverLimit, PeerTable,
+    Redirect, ReservedAction, Scope, StormLimits, StormRate, TUNNEL_GROUP, TaggedClasses, compile,
 };
 use bridge_model::oracle::{Learned, Notice, Outcome};
 use bridge_model::reason::DropReason;
@@ -67,13 +67,24 @@ struct Ingress {
     fid: Fid,
     member: MemberId,
     is_tunnelled: bool,
-    /// Other hosts have a copy.
-    is_flooded: bool,
+    /// What another host says of it.
+    mark: Mark,
 }
 
 impl Ingress {
     fn at_port(fid: Fid, member: MemberId) -> Self {
-        Self { fid, member, is_tunnelled: false, is_flooded: false }
+        Self { fid, member, is_tunnelled: false, mark: Mark::NONE }
+    }
+
+    fn is_redirected(self, (fid, peers): (&FidTable, &[PeerTable]), to: MemberId) -> bool {
+        let (from, to) = (fid.members[self.member.index()], fid.members[to.index()]);
+        let MemberRoute::Tunnel { peer, .. } = from.route else { return false };
+        let counts = match to.redirect {
+            Redirect::Never => false,
+            Redirect::FromHosts => peers[peer.index()].is_host,
+            Redirect::FromAll => true,
+        };
+        counts && self.is_tunnelled && self.mark == Mark::NONE && from.route != to.route
     }
 }
 
@@ -217,7 +228,9 @@ impl Machine {
         if destination.is_group() {
             self.storm(port, u8::from(!destination.is_broadcast()))?;
         }
-        self.learn(ingress, behind, source)?;
+        if ingress.mark != Mark::REDIRECTED {
+            self.learn(ingress, behind, source)?;
+        }
         self.forward(ingress, port, passing)
     }
 
@@ -365,17 +378,22 @@ impl Machine {
             return Ok(answer);
         }
         let fid = &self.compiled.tables.fids[ingress.fid.index()];
-        let group = if ingress.is_tunnelled {
+        let peers = &self.compiled.tables.underlay.peers[..];
+        let is_redirected = known.is_some_and(|to| ingress.is_redirected((fid, peers), to));
+        let group = if is_redirected {
+            0
+        } else if ingress.is_tunnelled {
             TUNNEL_GROUP
         } else {
             fid.members[ingress.member.index()].split_horizon
         };
         let from = Mark::from(fid.members[ingress.member.index()].segment);
         let mark = if known.is_some() { from } else { from.flooded() };
+        let mark = if is_redirected { Mark::REDIRECTED } else { mark };
         let mut targets = match known {
             Some(member) if member == ingress.member => return Err(DropReason::Hairpin),
             Some(member)
-                if ingress.is_flooded
+                if ingress.mark.is_flooded()
                     && !fid.takes_floods(member)
                     && matches!(fid.members[member.index()].route, MemberRoute::Port { .. }) =>
             {

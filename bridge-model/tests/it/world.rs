@@ -253,9 +253,11 @@ impl World {
         let arrived = self.arrived(interface, bytes);
         let mut peers = BTreeSet::new();
         for copy in copies {
-            let mut is_another = false;
+            let is_another;
             if let Some((peer, _, inner)) = self.encapsulated(copy) {
-                assert_eq!(&inner[..12], &bytes[..12], "changed, or from tunnel to tunnel");
+                is_another = is_redirected(&copy.bytes, &inner);
+                let source = if is_another { &arrived } else { bytes };
+                assert_eq!(&inner[..12], &source[..12], "changed, or from tunnel to tunnel");
                 assert!(peers.insert(peer), "two copies to {peer}");
             } else {
                 // Of a tunnel packet the frame inside leaves, whose tags say nothing of that packet's.
@@ -286,6 +288,8 @@ impl World {
                     let header = Header::parse(&copy.bytes).unwrap();
                     let way = format!("{}[{}]", interface(copy.interface), tags(&header));
                     if let Some((peer, vni, inner)) = self.encapsulated(copy) {
+                        let is_redirected = is_redirected(&copy.bytes, &inner);
+                        let sent = if is_redirected { &self.arrived(ingress, sent) } else { sent };
                         assert!(is_intact(sent, &inner), "the payload changed");
                         return format!("{way}>{peer}/{vni}");
                     }
@@ -315,6 +319,12 @@ fn tunnelled(bytes: &[u8]) -> Option<(IpAddr, u32, Vec<u8>)> {
         _ => return None,
     };
     Some((packet.destination, inner.vni, inner.frame.to_vec()))
+}
+
+/// By the mark in front of the inner frame: the last octet of VXLAN, the first of the key of GRE.
+fn is_redirected(outer: &[u8], inner: &[u8]) -> bool {
+    let key = &outer[..outer.len() - inner.len()];
+    matches!(key, [.., 0x08, 0, 0, 0, _, _, _, 0x7f] | [.., 0x65, 0x58, 0x7f, _, _, _])
 }
 
 /// Whether both frames hold the same behind the tags, but for zeros that one was padded with.

@@ -464,6 +464,7 @@ impl Builder<'_> {
                     let slot = image.ok_or_else(|| dangling("a member", "peer", peer))?.slot;
                     let clamps = fid.clamp_mss && fid.tunnel_mtu.is_some();
                     MemberImage::tunnel(peer.0, vni, slot, member.split_horizon, clamps)
+                        .with_redirect(member.redirect)
                 }
                 MemberRoute::Port { interface, port, vid, push } => {
                     self.check_interface(interface, || "a member".to_owned())?;

@@ -1,6 +1,6 @@
 //! One place that a learning domain can send to, in 16 octets.
 
-use bridge_model::compile::TUNNEL_GROUP;
+use bridge_model::compile::{Redirect, TUNNEL_GROUP};
 use bridge_model::types::{InterfaceId, SegmentId, Tpid, VlanId, Vni};
 use bridge_model::wire::ethernet::HEADER_LEN;
 use bridge_model::wire::tunnel::Mark;
@@ -138,6 +138,21 @@ impl MemberImage {
         Self { push: Push::tunnel(vni, clamps), interface: PEER | peer, group, counters }
     }
 
+    /// The same tunnel, to which these frames from other tunnels go on.
+    pub(super) const fn with_redirect(self, redirect: Redirect) -> Self {
+        Self { push: Push(self.push.0 | (redirect as u32) << Push::REDIRECT), ..self }
+    }
+
+    /// Which frames from other tunnels go on to it.
+    pub(crate) const fn redirect(&self) -> Redirect {
+        match self.push.0 >> Push::REDIRECT & 3 {
+            _ if self.is_local() => Redirect::Never,
+            code if code == Redirect::FromHosts as u32 => Redirect::FromHosts,
+            code if code == Redirect::FromAll as u32 => Redirect::FromAll,
+            _ => Redirect::Never,
+        }
+    }
+
     /// Of the far end of a tunnel: the peer's index in the image, and the VNI. Of any other member the
     /// index is one that no peer has.
     #[inline]
@@ -206,7 +221,7 @@ impl MemberImage {
 }
 
 /// `count:2 | inner vid:12 (bits 16..28) | outer is 0x88a8:1 (bit 12) | outer vid:12`; of a tunnel
-/// `3:2 | clamps:1 (bit 24) | VNI:24`.
+/// `3:2 | redirect:2 (from bit 25) | clamps:1 | VNI:24`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[repr(transparent)]
 pub(crate) struct Push(u32);
@@ -215,6 +230,7 @@ impl Push {
     pub(crate) const NONE: Self = Self(0);
     /// What [`count`](Self::count) says of a tunnel.
     pub(crate) const TUNNEL: usize = 3;
+    const REDIRECT: u32 = 25;
 
     pub(crate) const fn one(tpid: Tpid, vid: VlanId) -> Self {
         let service = if matches!(tpid, Tpid::STag) { 1 << 12 } else { 0 };

@@ -14,7 +14,9 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
-use bridge_model::compile::{Encapsulation, PeerTable, UnderlayLinkTable, UnderlayTable, VniTable};
+use bridge_model::compile::{
+    Encapsulation, PeerTable, Redirect, UnderlayLinkTable, UnderlayTable, VniTable,
+};
 use bridge_model::types::{
     Fid, InterfaceId, MemberId, PeerId, SegmentId, Tpid, UnderlayId, VlanId, Vni,
 };
@@ -46,7 +48,8 @@ pub(crate) struct UnderlayImage {
     /// Rows of member numbers, one after the other: by peer, for frames without a segment and then for those
     /// of each; 0 is no member.
     members: Box<[MemberId]>,
-    /// Trunks of this host are places of their own in a segment: the mark of a frame says more than its member.
+    /// The mark of a frame says more than its member: trunks of this host are places of their own in a segment, or one has
+    /// failed, and only frames from no segment are redirected.
     pub(crate) asks_for_segments: bool,
     /// How many segments a row has.
     segments: u8,
@@ -225,7 +228,8 @@ impl UnderlayImage {
             by_v6: Index::new(v6.collect()),
             vnis: hashed(vnis),
             members: rows.members.into(),
-            asks_for_segments: tables.interfaces.iter().any(|one| one.transit.is_some()),
+            asks_for_segments: tables.interfaces.iter().any(|one| one.transit.is_some())
+                || places.iter().any(|place| place.redirect() != Redirect::Never),
             segments,
             vxlan_ports: vxlan_ports.into(),
             has_vxlan_v4: table.peers.iter().any(is_vxlan_v4),

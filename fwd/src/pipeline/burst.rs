@@ -132,15 +132,7 @@ fn send_each<I: Io>(
             let out = Outgoing { image, shape, class, to, ingress, flow: None, aim: Aim::Station };
             egress.forward_closely(io, frame, &out);
         } else if let Some(reason) = fate.reason() {
-            if image.has_passing {
-                egress.tell_dropped(
-                    image,
-                    &frame,
-                    (reason, &scratch.get(index)),
-                    ingress.interface,
-                );
-            }
-            egress.drop(io, frame, reason, ingress.origin(shape));
+            egress.redirect_or_drop(io, (image, ingress), frame, (reason, &scratch.get(index)));
         } else {
             egress.flood(io, (image, storm), frame, &scratch.get(index), ingress);
         }
@@ -241,6 +233,7 @@ impl<F: Frame> Lookup<'_, F> {
         source: Hashed,
     ) -> Option<DropReason> {
         match self.image.mac.find(kernel, source) {
+            _ if parsed.is_redirected() => None,
             Some(hit) if hit.member() == parsed.class.word.member() => {
                 let age = self.image.ages.epoch(parsed.class.word.fid(), source);
                 if hit.is_stale(age) {

@@ -13,7 +13,8 @@
 //!    moved is found at its new place by the very next frame. Questions for known stations are answered
 //!    ([`suppress`](mod@suppress));
 //! 5. rewrite ([`rewrite`](mod@rewrite)) or encapsulation ([`tunnel`], [`encap`]), of most frames in one go
-//!    ([`ready`]), and transmit bins ([`egress`]); flooded frames are copied here.
+//!    ([`ready`]), and transmit bins ([`egress`]); flooded frames are copied here, and those for a trunk that has failed
+//!    passed on ([`redirect`]).
 //!
 //! **Architecture invariant:** nothing here allocates, locks, makes a system call, logs, panics or
 //! calls through `dyn`, and time is an argument.
@@ -35,6 +36,7 @@ mod protocol;
 mod quick;
 mod ready;
 mod recent;
+mod redirect;
 mod rewrite;
 mod scratch;
 mod suppress;
@@ -59,6 +61,7 @@ pub(crate) use admit::{Admission, Control, Parsed, Shape, admit};
 pub(crate) use decap::open;
 pub(crate) use lookup::{Destination, Source, destination, judge};
 pub(crate) use parse::is_reserved;
+pub(crate) use redirect::redirected;
 pub(crate) use rewrite::{fits, rewrite};
 pub(crate) use suppress::answerable;
 pub(crate) use tunnel::{enter, flow_of};

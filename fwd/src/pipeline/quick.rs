@@ -38,7 +38,9 @@ impl Found {
         start: usize,
     ) -> Self {
         let mark = Mark(if from.1.is_host { key.to_be_bytes()[0] } else { 0 });
-        if underlay.asks_for_segments && mark.segment() != SegmentId::NONE {
+        if mark == Mark::REDIRECTED
+            || underlay.asks_for_segments && mark.segment() != SegmentId::NONE
+        {
             return Self::NONE;
         }
         let column = u64::from(underlay.column(from, mark)) << 48;

@@ -18,6 +18,7 @@ mod leases;
 mod overlay;
 mod publication;
 mod random;
+mod redirect;
 mod rules;
 mod scale;
 mod sharing;

@@ -3,13 +3,11 @@ announce again, and which frames came twice.
 """
 
 import contextlib
-import json
 
 from .. import numbered
 from ..capture import Port
-from ..foreign import KernelBridge
 from ..netns import run as execute, wait_until
-from .pair import COMPUTE, GATEWAYS, VID, VNI
+from .pair import COMPUTE, GATEWAYS, VID
 
 _RARP = 0x8035
 SILENT, UNWANTED, DOUBLED, ON_SEGMENT = range(200, 204)  # stations
@@ -67,12 +65,9 @@ def _missed(report, pair):
 
 def _foreign(report, pair):
     """The kernel's VXLAN device knows nothing of the cluster, and sends to the gateway by which it last heard a station."""
-    leg = pair.fabric.kernel_host("k-4", 4, capture=False)
-    kernel = KernelBridge(leg, VNI)
+    kernel = pair.foreign_endpoint()
     gateways = {pair.fabric.legs[name].address(4): name for name in GATEWAYS}
     pair.streams = None
-    pair.gateways[GATEWAYS[0]].apply(json.dumps(
-        {"tunnels": [{"name": "k-4", "zone": "dc", "remote": leg.address(4), "bridges": ["web"]}]}))
     station = numbered.address(ON_SEGMENT)
 
     def sends_to():

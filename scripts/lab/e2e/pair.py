@@ -13,6 +13,7 @@ import signal
 import time
 
 from ..fabric import Fabric
+from ..foreign import KernelBridge
 from ..gateway import Gateway
 from ..management import Management
 from ..netns import Lab, LabError, held_up, run, wait_until
@@ -161,6 +162,14 @@ class Pair:
     def is_redundant(self):
         """No gateway knows of a single failure that would stop the VLAN."""
         return not any(reason == "SINGLE_FAILURE" for name in GATEWAYS for reason, _ in self.gateways[name].reasons())
+
+    def foreign_endpoint(self):
+        """The kernel's VXLAN device as one more end of the bridge; it floods to nobody."""
+        leg = self.fabric.kernel_host("k-4", 4, capture=False)
+        kernel = KernelBridge(leg, VNI)
+        self.gateways[GATEWAYS[0]].apply(json.dumps(
+            {"tunnels": [{"name": "k-4", "zone": "dc", "remote": leg.address(4), "bridges": ["web"]}]}))
+        return kernel
 
     # The streams.
 

@@ -5,9 +5,12 @@ Each kind of fault is tried once at either gateway; SLUICE_LAB_ROUNDS, as ./scri
 how often. The limits are those of `redundancy_lease`.
 """
 
+import contextlib
 import os
 import types
 
+from .. import numbered
+from ..capture import Port
 from ..foreign import OpenVswitch
 from ..netns import LabError, run as execute, wait_until
 from ..tally import Place, Tally, Way
@@ -15,6 +18,7 @@ from .pair import DOWN_ONE, GATEWAYS, UP_ONE, VID, Pair, site
 from .redundancy_lease import SPARED, judge, judge_loss, lead, play, steady, summarize
 
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "1"))
+_REDIRECTED = 50  # frames
 _EXPLAIN_MS = 300  # a loss that is rare and hard to bring about again: the logs are printed
 
 
@@ -102,6 +106,41 @@ def _own_guest(report, bond):
     bond.streams.stop()
 
 
+def _redirected(report, bond):
+    """A foreign endpoint hears of no failure. It sends to one gateway, whatever happens."""
+    bond.streams = None
+    kernel = bond.foreign_endpoint()
+    server, sender = 200, 201  # stations
+    with contextlib.ExitStack() as stack:
+        far, near = (stack.enter_context(contextlib.closing(Port(*place)))
+                     for place in ((kernel.namespace, kernel.tunnel), (bond.stations, "server")))
+
+        def seen(number):
+            return [frame for frame in near.recorder.since() if numbered.read(frame.raw) == (VID, sender, number)]
+
+        def arrives():
+            near.send(numbered.frame(server, 0, VID))
+            far.send(numbered.frame(sender, 0, None, server))
+            return len(seen(0)) > before
+
+        for number, (name, other) in enumerate((GATEWAYS, GATEWAYS[::-1]), start=1):
+            execute("bridge", "-n", kernel.namespace, "fdb", "replace", numbered.address(server), "dev", kernel.tunnel,
+                    "dst", bond.fabric.legs[name].address(4), "self", "permanent")
+            plug = bond.unplug(name)
+            wait_until(lambda other=other: bond.enabled() == {other}, 10, 0.05)
+            before = len(seen(0))
+            wait_until(arrives, 10, 0.05)
+            for _ in range(_REDIRECTED):
+                far.send(numbered.frame(sender, number, None, server))
+            wait_until(lambda number=number: len(seen(number)) >= _REDIRECTED, 5)
+            report.check(f"case 66: the link of {name} is down, and what a foreign endpoint sends there arrives once",
+                         len(seen(number)) == _REDIRECTED, len(seen(number)))
+            known = bond.gateways[other].cli("fdb", "show", "--mac", numbered.address(sender)).stdout
+            report.check(f"{other} does not take its sender for a station of {name}", f"@{name}" not in known, known)
+            plug()
+            bond.settle()
+
+
 def run(report):
     report.title("One LACP bond over two gateways")
     with Bond(report) as bond:
@@ -143,4 +182,5 @@ def run(report):
             judge_loss(report, what, found)
         bond.streams.stop()
         _own_guest(report, bond)
+        _redirected(report, bond)
         _without_others(report, bond)

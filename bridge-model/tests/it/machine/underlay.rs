@@ -176,8 +176,8 @@ impl Machine {
         let segment = vni.segments.get(&inner.mark.segment()).filter(|_| peer.is_host);
         let segment = segment.and_then(|segment| segment.member_of(id));
         let member = segment.or(vni.members.get(&id).copied()).ok_or(DropReason::VtepUnknown)?;
-        let is_flooded = peer.is_host && inner.mark.is_flooded();
-        let ingress = Ingress { fid: vni.fid, member, is_tunnelled: true, is_flooded };
+        let mark = if peer.is_host { inner.mark } else { Mark::NONE };
+        let ingress = Ingress { fid: vni.fid, member, is_tunnelled: true, mark };
         let transparent = vni.transparent;
         self.unwrapped(ingress, transparent, inner, packet.ecn)
     }

@@ -1,7 +1,11 @@
 //! What hosts tell each other beside the VNI: the segment that a frame came from (rules F6 and F8).
 
+use bridge_model::compile::Link;
+use bridge_model::election::forwarder;
+use bridge_model::types::VlanId;
+
 use super::{gre, sent_by, vxlan, world_of};
-use crate::world::{Frame, World, check, frame};
+use crate::world::{Frame, World, check, frame, name};
 
 /// VLAN 10 and, joined to it, VLAN 20 lead into `web`. Trunks for both are on `h` and on `o2`, which by
 /// their names forward one each.
@@ -120,4 +124,48 @@ fn in_gre_the_segment_is_the_upper_octet_of_the_key() {
     let keys = sent_by(&w, "up0", &outcome);
     let keys: Vec<&[u8]> = keys.iter().map(|copy| &copy[14 + 20 + 4..14 + 20 + 8]).collect();
     assert_eq!(keys, [&[0x82, 0, 0x13, 0x89][..], &[0, 0, 0x13, 0x89][..]]);
+}
+
+#[test]
+fn case_66_a_host_whose_trunk_has_failed_passes_on_once_what_it_alone_was_sent() {
+    // By this name the trunk of o2 wins VLAN 10, and ours stands by.
+    let names = ('a'..='z').filter(|letter| *letter != 't').map(|letter| name(&letter.to_string()));
+    let vid = VlanId::new(10).unwrap();
+    let mut names = names.filter(|theirs| forwarder(vid, [&name("t"), theirs]) == Some(theirs));
+    let text = SITE.replace("name: u,", &format!("name: {},", names.next().unwrap()));
+    let mut w = world_of(&text.replace("OURS", "10").replace("OTHERS", "10"));
+    w.send("up0", &marked("192.0.2.2", 1, &frame("S", "*")));
+    let to = |source| frame(source, "S");
+    check(&mut w, &[("up0", vxlan("192.0.2.3", 5001, &to("C")), "drop split_horizon")]);
+
+    let (topology, mut view) = (w.topology.clone(), w.view.clone());
+    view.interfaces[w.interface("eth1").index()].link = Link::Down;
+    w.reconfigure(topology, view);
+    let outcome = w.send("up0", &vxlan("192.0.2.3", 5001, &to("C")));
+    let [copy] = &sent_by(&w, "up0", &outcome)[..] else { panic!("{outcome:?}") };
+    assert_eq!((copy[14 + 19], copy[14 + 20 + 8 + 7]), (2, 0x7f));
+    assert_eq!(copy[50..], to("C").bytes);
+    check(
+        &mut w,
+        &[
+            ("up0", marked("192.0.2.3", 0x7f, &to("C")), "drop split_horizon"),
+            ("up0", marked("192.0.2.3", 9, &to("C")), "drop split_horizon"),
+            // Flooded, or perhaps so: o2 has a copy of its own.
+            ("up0", vxlan("192.0.2.9", 5001, &to("L")), "drop split_horizon"),
+            ("up0", marked("192.0.2.3", 0x80, &to("C")), "drop split_horizon"),
+            ("up0", vxlan("192.0.2.2", 5001, &to("B")), "drop split_horizon"),
+            ("up0", vxlan("192.0.2.3", 5001, &frame("C", "L")), "drop split_horizon"),
+        ],
+    );
+}
+
+#[test]
+fn a_redirected_frame_says_nothing_of_where_its_source_is() {
+    let mut w = site("10, 20", "30");
+    w.send("eth1", &frame("S", "*").tag(10));
+    w.send("up0", &vxlan("192.0.2.9", 5001, &frame("L", "*")));
+    for source in ["L", "C"] {
+        check(&mut w, &[("up0", marked("192.0.2.3", 0x7f, &frame(source, "S")), "eth1[10]")]);
+    }
+    assert_eq!(w.learned(), ["web:L@@leaf", "web:S@t/10"]);
 }

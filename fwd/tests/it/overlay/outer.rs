@@ -252,7 +252,9 @@ fn broken_v4(random: &mut Random, packet: &mut Vec<u8>) {
 fn vxlan(random: &mut Random, way: &Way, port: u16, inner: &[u8]) -> Vec<u8> {
     let [_, a, b, c] = way.vni.to_be_bytes();
     let first = random.pick(&[8, 8, 8, 8, 8, 8, 8, 0xff, 0xf7, 0]);
-    let reserved = if random.one_in(3) { random.word() as u8 } else { 0 };
+    // Of a host it is the mark: any, that of a segment, or that of a redirected frame.
+    let any = random.word() as u8;
+    let reserved = if random.one_in(3) { random.pick(&[any, any, 1, 0x7f]) } else { 0 };
     let mut payload = vec![first, reserved, 0, reserved, a, b, c, reserved];
     payload.extend(inner);
     datagram(random, way, port, &payload)

@@ -1,0 +1,108 @@
+//! Frames for a trunk that has failed (redundancy rule 6): too rare in generated sites, so every sender, mark and destination
+//! is tried against the oracle here.
+
+use std::time::Duration;
+
+use bridge_model::compile::Link;
+use bridge_model::oracle::Oracle;
+use bridge_model::site;
+use bridge_model::types::{InterfaceId, MacAddr};
+use bridge_model::wire::tunnel::Mark;
+use fwd::BURST;
+use fwd::mac::Isa;
+
+use crate::bench::Bench;
+use crate::differential::{check_burst, expected};
+use crate::generate;
+use crate::leases::frame;
+use crate::underlay::marked;
+
+const NOW: Duration = Duration::from_secs(1);
+const UP: InterfaceId = InterfaceId(6);
+const BROADCAST: u64 = 0xffff_ffff_ffff;
+/// The first of the stations: one in each segment and one behind each peer.
+const STATION: u64 = 0x0200_0000_0010;
+const PEERS: [&str; 3] = ["192.0.2.2", "192.0.2.3", "192.0.2.9"];
+const MARKS: [u8; 7] = [0, 1, 2, 9, 0x7f, 0x80, 0xff];
+
+/// Two joined VLANs: 10 by an aggregation that is shared with h2, 20 by h3 alone.
+const SITE: &str = "
+hosts:
+- {name: gw, vtep: 192.0.2.1, underlay: [{interface: eth6, addresses: [192.0.2.1/24]}]}
+- {name: h2, vtep: 192.0.2.2}
+- {name: h3, vtep: 192.0.2.3}
+bridges: [{name: web, vni: 5001}]
+gatewayBridges: [{name: g, mode: mlag}, {name: other}]
+lags: [{name: bond, members: [{host: gw, interface: eth0}, {host: h2, interface: eth0}]}]
+trunks:
+- {name: t, gatewayBridge: g, lag: bond}
+- {name: u, gatewayBridge: other, host: h3, interface: eth0}
+vlanLinks:
+- {gatewayBridge: g, vid: 10, bridge: web, join: true}
+- {gatewayBridge: other, vid: 20, bridge: web, join: true}
+accessPorts: [{name: a2, bridge: web, host: gw, interface: eth2}]
+tunnelZones: [{name: dc, kind: vxlan, hosts: [gw, h2, h3], bfd: off}]
+tunnels: [{name: leaf, zone: dc, remote: 192.0.2.9, bridges: [web]}]
+";
+
+/// By sender, mark and station.
+fn redirected(site: &str, isa: Isa) -> Vec<(usize, u8, u64)> {
+    let topology = site::parse("site.yaml", site).unwrap();
+    let mut view = generate::view();
+    view.interfaces[0].link = Link::Down;
+    view.lags_up.clear();
+    let mut oracle = Oracle::new(topology.clone(), view.clone());
+    let mut bench = Bench::new(topology, view, isa);
+    bench.learner.set_max_moves(u32::MAX);
+    for peer in PEERS {
+        let (peer, address) = (peer.parse().unwrap(), MacAddr::new([8, 0, 0, 0, 0, 1]));
+        bench.learner.live().underlay().next_hop((UP, None, peer)).set(Some(address));
+        oracle.set_neighbor(peer, Some(address));
+    }
+    let homes = [(0, 1), (1, 2), (0, 0), (1, 0), (2, 0)];
+    for ((peer, mark), station) in homes.into_iter().zip(STATION..) {
+        let sent =
+            marked(&bench, PEERS[peer], (5001, Mark(mark)), &frame(BROADCAST, station, None));
+        assert_eq!(bench.frame(NOW, UP, &sent), expected(&oracle.frame(NOW, UP, &sent)));
+    }
+    let mut redirected = Vec::new();
+    for (peer, mark) in (0..3).flat_map(|peer| MARKS.map(|mark| (peer, mark))) {
+        for to in STATION..STATION + 6 {
+            let sent =
+                marked(&bench, PEERS[peer], (5001, Mark(mark)), &frame(to, STATION + 9, None));
+            let outcome = oracle.frame(NOW, UP, &sent);
+            assert_eq!(bench.frame(NOW, UP, &sent), expected(&outcome), "{peer} {mark} {to:x}");
+            assert_eq!(bench.learned(), oracle.learned(), "{peer} {mark} {to:x}");
+            let seen = bench.burst(NOW, UP, &[&sent[..]; BURST]);
+            check_burst(&seen, &vec![sent; BURST], &vec![outcome.clone(); BURST], "a burst");
+            if outcome.copies().iter().any(|copy| copy.interface == UP) {
+                redirected.push((peer, mark, to - STATION));
+            }
+        }
+    }
+    redirected
+}
+
+#[test]
+fn case_66_the_pipeline_redirects_what_the_oracle_does() {
+    for isa in Isa::available() {
+        // Nothing of h2, which has the segment; and a foreign endpoint means nothing by its marks.
+        let foreign = MARKS.map(|mark| (2, mark, 0));
+        assert_eq!(redirected(SITE, isa), [&[(1, 0, 0)][..], &foreign].concat());
+    }
+}
+
+#[test]
+fn from_a_foreign_endpoint_nothing_is_redirected_to_a_plain_trunk() {
+    let plain = |ours, theirs| {
+        let trunks = format!(
+            "{{name: {ours}, gatewayBridge: g, host: gw, interface: eth0}}
+- {{name: {theirs}, gatewayBridge: g, host: h2, interface: eth0}}"
+        );
+        let site = SITE.replace("{name: t, gatewayBridge: g, lag: bond}", &trunks);
+        let lines = site.lines().filter(|line| !line.starts_with("lags"));
+        redirected(&lines.collect::<Vec<_>>().join("\n").replace("mlag", "lease"), Isa::detect())
+    };
+    // By one pair of names the trunk of h2 is elected; by the other the segment is nowhere.
+    assert_eq!([plain("s", "t"), plain("t", "s")].concat(), [(1, 0, 0)]);
+}
