@@ -16,7 +16,7 @@ use bridge_model::replicated::{
 use bridge_model::right::{Rights, Table};
 use bridge_model::topology::{Kind, LinkKey, RedundancyMode};
 use bridge_model::types::{Name, Revision};
-use cluster::host::{Cluster, Report, SILENCE};
+use cluster::host::{Cluster, Report, SILENCE, stranded};
 use proto::v1::ErrorReason;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval};
@@ -355,7 +355,8 @@ impl Agent {
         let silent = self.members.iter().filter(is_silent);
         let silent: Vec<Name> = silent.map(|(name, _)| name.clone()).collect();
         let gone = silent.iter().filter(|host| !self.is_tunnelled_to(host)).cloned().collect();
-        let missing = Missing { silent: silent.clone(), gone };
+        let missing =
+            Missing { silent: silent.clone(), gone, stranded: stranded(&state, &reports) };
         let found = self.weakness.look(&state, &members, &missing);
         self.unleased =
             self.is_unleased(&state).then(|| self.unleased.unwrap_or(self.shared.now()));

@@ -79,12 +79,12 @@ reasons! {
         "See `sluice cluster status`: start the members that are missing, or repair the network between them.";
     /// Too few guards answer this host for a lease.
     LeaseLost = "LEASE_LOST", Error,
-        "This host forwards no VLAN of gateway bridges in mode `lease`; another one does if it has a majority.",
+        "This host joins no VLAN to its bridge; in mode `mlag` it sends nothing that is flooded to its trunks. Another one does if it has a majority.",
         "See `sluice cluster status`: bring up the members that are missing, or the UDP way to them (port as for members).";
-    /// Hosts that are to forward VLANs are not there, and no other one may.
+    /// Hosts that are to forward VLANs are not there or have no working trunk, and no other one may.
     VlansWaiting = "VLANS_WAITING", Error,
         "Nobody forwards these VLANs, unless the host runs and only cannot reach the cluster.",
-        "Bring the host back, or call back the one that is drained (`sluice undrain NAME`). If a host is gone for good, delete its trunks, or set `admin: down` on them: then another host that carries the VLANs forwards them. Where no leader is left to do that, see \"A lost majority\" in docs/ops/cluster.md.";
+        "Bring the host or its trunk back, or call back the one that is drained (`sluice undrain NAME`). If a host is gone for good, delete its trunks, or set `admin: down` on them: then another host that carries the VLANs forwards them. Where no leader is left to do that, see \"A lost majority\" in docs/ops/cluster.md.";
     /// A worker did not take the newest tables.
     NotProgrammed = "NOT_PROGRAMMED", Error,
         "Frames that this worker handles are forwarded by the configuration before the last change.",

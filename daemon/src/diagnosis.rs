@@ -160,7 +160,8 @@ fn ports(shared: &Shared, site: &SiteView, observed: &Observed, list: &mut Vec<C
             }
             // Where nobody forwards, that is what is to be known.
             PortState::Standby
-                if observed.cluster.waiting.iter().any(|one| one.gateway == port.bridge) =>
+                if cluster::has_lost_lease(&observed.cluster)
+                    || observed.cluster.waiting.iter().any(|one| one.gateway == port.bridge) =>
             {
                 continue;
             }

@@ -45,6 +45,8 @@ pub struct Missing {
     pub silent: Vec<Name>,
     /// Those among them that no tunnel reaches, either: the others run, and only cannot reach the cluster.
     pub gone: Vec<Name>,
+    /// They have no working trunk of a segment, by its place in the term.
+    pub stranded: BTreeSet<(NodeId, u16)>,
 }
 
 impl Weakness {
@@ -71,7 +73,7 @@ impl Weakness {
 
 /// What has stopped, and what would. Nothing would of a host that is alone: it has no other to fail over to.
 pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
-    let waiting = state.waiting(|host| !missing.gone.contains(host));
+    let waiting = state.waiting(|host| !missing.gone.contains(host), &missing.stranded);
     let gateways = state.members.iter().filter(|member| member.role == MemberRole::Gateway);
     if gateways.count() < 2 {
         return Found { weak: Vec::new(), waiting };
@@ -259,7 +261,7 @@ vlanLinks:
     fn vlans_that_wait_for_a_host_are_named_and_no_further_failure_can_stop_them() {
         let told = |state: &Replicated, silent: &[&str]| {
             let silent: Vec<Name> = silent.iter().map(|name| name.parse().unwrap()).collect();
-            let missing = Missing { gone: silent.clone(), silent };
+            let missing = Missing { gone: silent.clone(), silent, ..Missing::default() };
             let found = of(state, &view(&[1, 2, 3]), &missing);
             let weak = found.weak.iter().map(|(_, words)| words.clone());
             found.waiting.iter().map(ToString::to_string).chain(weak).collect::<Vec<_>>().join("|")
@@ -284,7 +286,8 @@ vlanLinks:
 
         // Without guards nobody takes over.
         state.rights = None;
-        let elected = state.waiting(|_| false);
+        let none = BTreeSet::new();
+        let elected = state.waiting(|_| false, &none);
         let host = |vid: u16| {
             let has_it = |one: &&Waiting| one.vids.iter().any(|found| found.get() == vid);
             elected.iter().find(has_it).unwrap().hosts.first().unwrap().clone()
@@ -297,10 +300,10 @@ vlanLinks:
         // A host that nobody can join knows nothing of others.
         let mut alone = state.members.iter().find(|member| member.name != winner).cloned().unwrap();
         state.members = Members::new([alone.clone()], []);
-        assert!(!state.waiting(|_| true).is_empty(), "{winner} is no member");
+        assert!(!state.waiting(|_| true, &none).is_empty(), "{winner} is no member");
         alone.key = [0; 32];
         state.members = Members::new([alone], []);
-        assert_eq!(state.waiting(|_| false), []);
+        assert_eq!(state.waiting(|_| false, &none), []);
     }
 
     #[test]

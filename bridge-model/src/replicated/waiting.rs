@@ -1,9 +1,9 @@
-//! VLANs that nobody forwards, because the host that would is not there.
+//! VLANs that nobody forwards, because the host that would is not there, or has no trunk that works.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::{MemberRole, Replicated};
+use super::{MemberRole, NodeId, Replicated};
 use crate::compile::forwarders;
 use crate::right::{Rights, Term};
 use crate::topology::VlanSet;
@@ -18,6 +18,8 @@ pub struct Waiting {
     pub hosts: BTreeSet<Name>,
     /// Any of these would, if it were called back.
     pub drained: BTreeSet<Name>,
+    /// Any of these would, if a trunk of it worked.
+    pub stranded: BTreeSet<Name>,
     /// Which.
     pub vids: VlanSet,
 }
@@ -28,24 +30,29 @@ impl fmt::Display for Waiting {
         let either = |hosts: &BTreeSet<Name>| {
             hosts.iter().map(Name::as_str).collect::<Vec<_>>().join(" or ")
         };
-        write!(f, "{noun} {} {verb} for ", self.vids)?;
-        if !self.hosts.is_empty() {
-            write!(f, "host {}", either(&self.hosts))?;
-        }
-        if !self.drained.is_empty() {
-            let or = if self.hosts.is_empty() { "" } else { ", or for " };
-            write!(f, "{or}`sluice undrain` of {}", either(&self.drained))?;
-        }
-        Ok(())
+        let ways = [
+            ("host", &self.hosts),
+            ("`sluice undrain` of", &self.drained),
+            ("a working trunk on", &self.stranded),
+        ];
+        let ways = ways.iter().filter(|(_, hosts)| !hosts.is_empty());
+        let ways: Vec<String> =
+            ways.map(|(what, hosts)| format!("{what} {}", either(hosts))).collect();
+        write!(f, "{noun} {} {verb} for {}", self.vids, ways.join(", or for "))
     }
 }
 
 impl Replicated {
     /// What waits if only hosts that satisfy `is_there` work. Where leases are guarded, any host that carries a VLAN
-    /// may forward it; elsewhere the site names one.
+    /// may forward it; elsewhere the site names one. `stranded` members have no working trunk of a segment, by its place in
+    /// the term.
     ///
     /// Nothing, as long as nobody can join: hosts that are alone may run the same site side by side.
-    pub fn waiting(&self, is_there: impl Fn(&Name) -> bool) -> Vec<Waiting> {
+    pub fn waiting(
+        &self,
+        is_there: impl Fn(&Name) -> bool,
+        stranded: &BTreeSet<(NodeId, u16)>,
+    ) -> Vec<Waiting> {
         // Members have keys from `sluice cluster init` on.
         if self.members.iter().all(|member| member.key == [0; 32]) {
             return Vec::new();
@@ -54,21 +61,42 @@ impl Replicated {
             let member = self.members.by_name(host);
             member.is_some_and(|member| member.role == MemberRole::Gateway) && is_there(host)
         };
+        let stranded = self.by_name(stranded);
         let links = self.topology.vlan_links.keys();
         let linked: BTreeSet<_> = links.map(|link| (&link.gateway_bridge, link.vid)).collect();
         let mut waiting: BTreeMap<(&Name, BTreeSet<&Name>), Vec<VlanId>> = BTreeMap::new();
         for (link, hosts) in self.chosen() {
-            let forwards = |host: &&Name| works(host) && !self.is_kept_out(link, host);
+            let forwards = |host: &&Name| {
+                works(host) && !stranded.contains(&(link.0, host)) && !self.is_kept_out(link, host)
+            };
             if linked.contains(&link) && !hosts.iter().any(forwards) {
                 waiting.entry((link.0, hosts)).or_default().push(link.1);
             }
         }
         let found = waiting.into_iter().map(|((gateway, hosts), vids)| {
             let hosts = hosts.into_iter().cloned();
-            let (drained, hosts) = hosts.partition(|host| works(host));
-            Waiting { gateway: gateway.clone(), hosts, drained, vids: vids.into_iter().collect() }
+            let (there, hosts): (BTreeSet<_>, _) = hosts.partition(|host| works(host));
+            let (stranded, drained) =
+                there.into_iter().partition(|host| stranded.contains(&(gateway, host)));
+            Waiting {
+                gateway: gateway.clone(),
+                hosts,
+                drained,
+                stranded,
+                vids: vids.into_iter().collect(),
+            }
         });
         found.collect()
+    }
+
+    /// Gateway bridges and hosts, of members and places in the term.
+    fn by_name(&self, stranded: &BTreeSet<(NodeId, u16)>) -> BTreeSet<(&Name, &Name)> {
+        let named = |(member, place): &(NodeId, u16)| {
+            let gateway =
+                self.rights.as_deref()?.term().segments.keys().nth(usize::from(*place))?;
+            Some((gateway, &self.members.get(*member)?.name))
+        };
+        stranded.iter().filter_map(named).collect()
     }
 
     /// Whether a host is drained and has given a VLAN up. One that no other host can forward it keeps.

@@ -38,13 +38,13 @@ const CONDITIONS: &[(&str, &str, &str)] = &[
     ),
     (
         "LEASE_LOST",
-        "Too few guards answer this host for a lease, so that it forwards no VLAN in mode `lease`.",
+        "Too few guards answer this host for a lease, so that it joins no VLAN to its bridge; in mode `mlag`, it floods to none.",
         "See `sluice cluster status`: bring up the members that are missing, or the UDP way to them.",
     ),
     (
         "VLANS_WAITING",
-        "Hosts that are to forward VLANs are not there, and no other one may: nobody forwards them.",
-        "Bring the host back, or `sluice undrain` one that is drained; if a host is gone for good, delete its trunks, or set `admin: down` on them.",
+        "Hosts that are to forward VLANs are not there or have no working trunk, and no other one may: nobody forwards them.",
+        "Bring the host or its trunk back, or `sluice undrain` one that is drained; if a host is gone for good, delete its trunks, or set `admin: down` on them.",
     ),
     (
         "NOT_PROGRAMMED",

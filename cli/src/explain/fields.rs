@@ -159,7 +159,7 @@ const FIELDS: &[Field] = &[
         "gatewayBridges.mode",
         "`lease`, `stp-transparent` or `mlag`",
         "lease",
-        "How several trunks to one physical network share the work: one forwards each VLAN; or all do, and the network's own spanning tree cuts the loop; or they are one multi-chassis aggregation (not in this release).",
+        "How several trunks to one physical network share the work: one forwards each VLAN; or all do, and the network's own spanning tree cuts the loop; or they are one multi-chassis aggregation.",
     ),
     optional(
         "gatewayBridges.transit",
@@ -198,7 +198,7 @@ const FIELDS: &[Field] = &[
         "trunks.lag",
         NAME,
         "none",
-        "The aggregation that carries it, instead of `host` and `interface`; not in this release.",
+        "The aggregation that carries it, instead of `host` and `interface`.",
     ),
     optional(
         "trunks.allowed",

@@ -34,13 +34,15 @@ mod tests;
 mod transport;
 mod trust;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::replicated::{Action, Author, ClusterId, MemberRole, Replicated, RequestId};
+use bridge_model::replicated::{
+    Action, Author, ClusterId, MemberRole, NodeId, Replicated, RequestId,
+};
 use bridge_model::right::{Epoch, PulseKey};
 use bridge_model::topology::Topology;
 use bridge_model::types::{Name, Revision};
@@ -116,6 +118,13 @@ pub struct Heard {
     pub report: Report,
     /// How long ago.
     pub age: Duration,
+}
+
+/// The members that have no working trunk of a segment, by its place in the term of `state`, as those say that are heard.
+pub fn stranded(state: &Replicated, reports: &BTreeMap<Name, Heard>) -> BTreeSet<(NodeId, u16)> {
+    let Some(rights) = &state.rights else { return BTreeSet::new() };
+    let heard = reports.values().filter(|heard| heard.age < SILENCE);
+    Failed::default().as_told(rights.epoch(), heard.map(|heard| &heard.report.failed)).trunks
 }
 
 /// A host cannot take part in a cluster: what an operator must put right before it starts.

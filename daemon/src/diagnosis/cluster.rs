@@ -4,10 +4,15 @@ use std::time::Duration;
 
 use super::HOST;
 use crate::condition::{Condition, Reason};
-use crate::shared::Observed;
+use crate::shared::{ClusterView, Observed};
 
 /// An election takes less than this; only a longer one is worth a word.
 const ELECTION: Duration = Duration::from_secs(3);
+
+/// Whether `LEASE_LOST` is shown: then this host does not know who forwards.
+pub(super) fn has_lost_lease(view: &ClusterView) -> bool {
+    view.unleased.is_some_and(|age| age >= ELECTION)
+}
 
 /// The conditions of the cluster as this host sees it.
 pub(super) fn conditions(observed: &Observed, list: &mut Vec<Condition>) {
@@ -40,7 +45,8 @@ pub(super) fn conditions(observed: &Observed, list: &mut Vec<Condition>) {
         let gateway = format!("gatewayBridges/{}", waiting.gateway);
         add(Reason::VlansWaiting, &gateway, waiting.to_string());
     }
-    for (gateway, what) in &view.weak {
+    // What has stopped here already needs no further failure.
+    for (gateway, what) in view.weak.iter().filter(|_| !has_lost_lease(view)) {
         add(Reason::SingleFailure, &format!("gatewayBridges/{gateway}"), what.clone());
     }
     for (host, by, age) in &view.drained {
@@ -83,7 +89,6 @@ mod tests {
     use bridge_model::types::Revision;
 
     use super::*;
-    use crate::shared::ClusterView;
 
     fn reasons(observed: &Observed) -> Vec<(&'static str, String)> {
         let mut list = Vec::new();
@@ -116,6 +121,7 @@ mod tests {
                 gateway: "gw".parse().unwrap(),
                 hosts: BTreeSet::from(["gw-b".parse().unwrap()]),
                 drained: BTreeSet::new(),
+                stranded: BTreeSet::new(),
                 vids: VlanSet::default(),
             }],
         };
@@ -128,7 +134,6 @@ mod tests {
             ("REVISION_REFUSED", "host"),
             ("NO_FAILOVER", "gatewayBridges/gw"),
             ("VLANS_WAITING", "gatewayBridges/gw"),
-            ("SINGLE_FAILURE", "gatewayBridges/gw"),
             ("DRAINED", "hosts/gw-b"),
             ("MEMBER_SILENT", "members/gw-b"),
             ("API_UNSERVED", "host"),

@@ -19,7 +19,7 @@ from .. import figures
 from ..netns import LabError, stolen_seconds, wait_until
 from ..tally import PER_SECOND
 from . import aftermath
-from .pair import DOWN, DOWN_ONE, GATEWAYS, REARMED_SECONDS, UP, UP_ONE, WITNESS, Pair
+from .pair import COMPUTE, DOWN, DOWN_ONE, GATEWAYS, REARMED_SECONDS, UP, UP_ONE, VID, WITNESS, Pair
 
 FAULTS = int(os.environ.get("SLUICE_LAB_FAULTS", "0"))
 SEED = int(os.environ.get("SLUICE_LAB_SEED", "1"))
@@ -55,6 +55,32 @@ def run(report):
         if FAULTS:
             _underlay(report, pair)
         aftermath.run(report, pair)
+        _told(report, pair)
+
+
+def _told(report, pair):
+    """What an operator is told when more than one thing is amiss."""
+    first, far = pair.gateways[GATEWAYS[0]], pair.gateways[COMPUTE]
+    pair.settle()
+    plugs = [pair.unplug(name) for name in GATEWAYS]
+    words = f"VLAN {VID} waits for a working trunk on {' or '.join(GATEWAYS)}"
+    for host, command in ((first, ("status",)), (far, ("status",)), (first, ("cluster", "status"))):
+        def said(host=host, command=command):
+            return " ".join(host.cli(*command, check=False).stdout.split())
+        report.check(f"both trunks are down: `{' '.join(command)}` on {host.name} says what waits",
+                     wait_until(lambda said=said: words in said(), 20, 0.2), said())
+    for plug in plugs:
+        plug()
+    report.check("and no longer when they are back", far.wait_reason("VLANS_WAITING", there=False), far.reasons())
+    wait_until(pair.is_redundant, 30, 0.1)
+    lead(pair, GATEWAYS[0])
+    pair.kill(WITNESS)
+
+    def misses_witness():
+        return not any(member["name"] == WITNESS and member.get("reachable") for member in first.cluster()["members"])
+    wait_until(misses_witness, 30, 0.2)
+    refused = [first.cli("drill", "failover", name, "--yes", check=False).stderr for name in GATEWAYS]
+    report.check("without the witness no host is drilled", any("too few guards" in why for why in refused), refused)
 
 
 def _control(report, pair):

@@ -10,7 +10,7 @@ use proto::v1::cluster::Health;
 
 use super::super::{Backend, wire};
 use super::redundancy;
-use crate::host::{Heard, SILENCE};
+use crate::host::{Heard, SILENCE, stranded};
 use crate::node::NodeStatus;
 
 /// Who has so many entries less than the leader is behind.
@@ -172,11 +172,14 @@ impl View<'_> {
             members.iter().any(|member| member.reachable && member.name == host.as_str())
         };
         // Whoever is cut off from the others cannot tell.
-        let waiting = if is_stuck { Vec::new() } else { self.state.waiting(reaches) };
+        let stranded = stranded(self.state, self.reports);
+        let waiting = if is_stuck { Vec::new() } else { self.state.waiting(reaches, &stranded) };
         notes.extend(waiting.iter().map(|waiting| {
+            let doubt = ", unless that runs and only cannot reach the cluster";
             format!(
-                "{}: {waiting}, unless that runs and only cannot reach the cluster",
-                waiting.gateway
+                "{}: {waiting}{}",
+                waiting.gateway,
+                if waiting.hosts.is_empty() { "" } else { doubt }
             )
         }));
         let behind = |member: &&v1::ClusterMember| {

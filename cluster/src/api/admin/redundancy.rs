@@ -40,7 +40,8 @@ pub(super) async fn drain(
         return Err(Failure::new(ErrorReason::FieldInvalid, why).with("member", &member.name));
     }
     if !request.force {
-        check(backend, &state, &member).await?;
+        let forced = ", or accept that they stop: --force";
+        check(backend, &state, (&member, forced)).await?;
     }
     let action = Action::Drain { member: member.id, forced: request.force };
     let index = backend.propose(action, author, None).await?.index;
@@ -106,8 +107,12 @@ pub(super) async fn drill(
         None => (String::new(), None),
     };
     let member = member(backend, &state, &host)?;
-    check(backend, &state, &member).await?;
+    check(backend, &state, (&member, "")).await?;
     let vlans = designated(&state, member.id, gateway.as_ref());
+    if gateway.is_none() && !vlans.is_empty() && !has_guards_without(backend, &state, member.id) {
+        let remedy = "bring back the member that `sluice cluster status` misses";
+        return Err(refusal(&member, "too few guards would answer to hand over", &vlans, remedy));
+    }
     backend.propose(Action::Drill { member: member.id, gateway }, author, None).await?;
     let vlans = vlans.iter().map(vlans_to_wire).collect();
     Ok(v1::DrillFailoverResponse { host: member.name.to_string(), vlans })
@@ -176,25 +181,37 @@ fn is_guarded(state: &Replicated) -> bool {
     state.rights.as_deref().is_some_and(|rights| rights.term().is_guarded())
 }
 
+/// Whether a majority of the guards is heard beside a member.
+fn has_guards_without(backend: &dyn Backend, state: &Replicated, member: NodeId) -> bool {
+    let is_heard =
+        |guard| state.members.get(guard).is_some_and(|guard| is_there(backend, &guard.name));
+    let guards = state.rights.as_deref().map(|rights| &rights.term().guards);
+    guards.is_some_and(|guards| guards.has_majority(|guard| guard != member && is_heard(guard)))
+}
+
 /// Whether nothing is a member's to forward any more.
 fn is_given_away(state: &Replicated, member: NodeId) -> bool {
     !state.rights.as_deref().is_some_and(|rights| rights.term().designates(member))
 }
 
-/// Refuses if some VLAN would be dark without a host: by the site, or because of how things are.
-async fn check(backend: &dyn Backend, state: &Replicated, host: &Member) -> Result<(), Failure> {
+/// Refuses if some VLAN would be dark without a host: by the site, or because of how things are. `or` ends the remedy.
+async fn check(
+    backend: &dyn Backend,
+    state: &Replicated,
+    (host, or): (&Member, &str),
+) -> Result<(), Failure> {
     let dark =
         state.dark_without(&host.name, |other| *other == host.name || is_there(backend, other));
     let is_guarded = is_guarded(state);
     if !dark.is_empty() {
         let remedy = if is_guarded {
             "bring up another gateway with a trunk for them (`sluice cluster status` says who is missing or \
-             drained), or accept that they stop: --force"
+             drained)"
         } else {
             "there are not three members that may vote to guard a move: add a witness (`sluice cluster token \
-             --join witness`), or accept that they stop when this host does: --force"
+             --join witness`)"
         };
-        return Err(refusal(host, "nobody would forward", &dark, remedy));
+        return Err(refusal(host, "nobody would forward", &dark, &format!("{remedy}{or}")));
     }
     let backed = async {
         while !unbacked(&backend.state(), host.id).is_empty() {
@@ -202,10 +219,15 @@ async fn check(backend: &dyn Backend, state: &Replicated, host: &Member) -> Resu
         }
     };
     if tokio::time::timeout(READY, backed).await.is_err() {
-        let remedy = "their trunks are down, or they have only just come back: see `sluice status` there, or \
-                      accept that the VLANs stop: --force";
+        let remedy =
+            "their trunks are down, or they have only just come back: see `sluice status` there";
         let vlans = unbacked(&backend.state(), host.id);
-        return Err(refusal(host, "no other host is ready to forward", &vlans, remedy));
+        return Err(refusal(
+            host,
+            "no other host is ready to forward",
+            &vlans,
+            &format!("{remedy}{or}"),
+        ));
     }
     Ok(())
 }
