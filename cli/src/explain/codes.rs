@@ -115,7 +115,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
         ),
         ErrorReason::NoOtherWay => (
             "No other host could forward some VLAN in the place of this one.",
-            "Do what the message says. `sluice drain --force` accepts that these VLANs stop.",
+            "Do what the message says. `sluice drain NAME --force` accepts that these VLANs stop.",
         ),
         ErrorReason::LastVoter => (
             "Without this member nobody would vote, and the cluster would end.",
