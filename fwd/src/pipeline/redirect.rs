@@ -1,7 +1,7 @@
 //! The one way from a tunnel into another (redundancy rule 6): a trunk of this host has failed, and peers that do not know
 //! yet, or never will, send frames for its segment here. They go on to the host that has the segment, once.
 //!
-//! It begins where split horizon would drop the frame, so that no other frame pays for it.
+//! It begins where split horizon would drop the frame, so that frames which have a way are not asked.
 
 use bridge_model::compile::Redirect;
 use bridge_model::reason::DropReason;
