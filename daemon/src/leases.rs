@@ -402,6 +402,7 @@ impl Keeper {
             let cell = cells.entry(&need.cell).or_insert(u64::MAX);
             *cell = (*cell).min(until.unwrap_or(u64::MAX));
         }
+        self.live.set_first_end(cells.values().copied().min().unwrap_or(u64::MAX));
         for (cell, until) in cells {
             match cell {
                 Cell::Trunk(interface) => self.live.set_lease(*interface, until),

@@ -60,6 +60,8 @@ pub struct Live {
     ports: Box<[AtomicU8]>,
     /// By interface: the end of the lease.
     leases: Box<[AtomicU64]>,
+    /// The first end of any lease, those of aggregations included; 0 as long as nobody says.
+    first_end: AtomicU64,
     /// Stations that are held where they are, each in the place that [`held_at`] gives it; 0: none.
     held: Box<[AtomicU64]>,
     /// The learner's turns so far.
@@ -81,6 +83,7 @@ impl Live {
             fids: (0..=u16::MAX).map(|_| AtomicU8::new(0)).collect(),
             ports: (0..layout.ports.max(1)).map(|_| AtomicU8::new(0)).collect(),
             leases: (0..MemberImage::MAX_INTERFACES).map(|_| AtomicU64::new(NO_LEASE)).collect(),
+            first_end: AtomicU64::new(0),
             held: (0..HELD).map(|_| AtomicU64::new(0)).collect(),
             turn: AtomicU32::new(0),
             underlay: UnderlayCells::default(),
@@ -107,6 +110,17 @@ impl Live {
         if let Some(lease) = self.leases.get(interface.index()) {
             lease.store(until, Ordering::Relaxed);
         }
+    }
+
+    /// Every lease that the images in use go by lasts until then at least. A worker that was held up within a turn does
+    /// not remember which of them it relied on, and asks this.
+    pub fn set_first_end(&self, until: u64) {
+        self.first_end.store(until, Ordering::Relaxed);
+    }
+
+    /// See [`set_first_end`](Self::set_first_end).
+    pub fn first_end(&self) -> u64 {
+        self.first_end.load(Ordering::Relaxed)
     }
 
     /// The instant from which data may not pass between bridges and the trunk on `interface`.

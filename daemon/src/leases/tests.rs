@@ -126,13 +126,13 @@ fn a_trunk_forwards_as_long_as_the_shortest_gate_that_any_running_image_needs() 
     let both = keeper.leases(Some(&running)).unwrap();
     assert_eq!(open(&both), [10, 20]);
     keeper.expect(Epoch(3), &site.topology, &view(both.clone()));
-    assert_eq!(keeper.live.lease(InterfaceId(0)), soon - 5);
+    assert_eq!((keeper.live.lease(InterfaceId(0)), keeper.live.first_end()), (soon - 5, soon - 5));
 
     // A lease that lapses takes nothing out of the tables: it may be back at once.
     keeper.state.lock().openings.clear();
     assert_eq!(open(&keeper.leases(Some(&both)).unwrap()), [10, 20]);
     keeper.quiesced(Epoch(3), Some(&both), (&site.topology, WallTime(0)));
-    assert_eq!(keeper.live.lease(InterfaceId(0)), 0);
+    assert_eq!((keeper.live.lease(InterfaceId(0)), keeper.live.first_end()), (0, 0));
 }
 
 #[test]

@@ -167,7 +167,7 @@ fn l2_a_worker_that_slept_until_the_lease_was_over_passes_nothing_on_that_it_too
     assert_eq!((seen.sent.len(), seen.dropped), (4, vec![]));
     let mut burst = [HeapFrame::new(&data)].into_iter().collect();
     bench.worker.burst(&mut bench.io, SHARED, &mut burst, NOW);
-    // A new lease does not help: another host may have had one in the meantime.
+    // That this trunk has a lease now does not say so of all that the turn has relied on.
     bench.learner.live().set_lease(SHARED, NOW + 100);
     bench.worker.flush(&mut bench.io, NOW + 5);
     let seen = bench.seen();
@@ -175,4 +175,22 @@ fn l2_a_worker_that_slept_until_the_lease_was_over_passes_nothing_on_that_it_too
     // That was that turn.
     let seen = turn(&mut bench, (NOW + 5, NOW + 6), SHARED, std::slice::from_ref(&data));
     assert_eq!((seen.sent.len(), seen.dropped), (4, vec![]));
+}
+
+#[test]
+fn l2_a_worker_that_was_held_up_loses_nothing_if_all_leases_went_on() {
+    for (first_end, sent) in [(NOW + 100, 4), (NOW + 25, 3), (NOW + 5, 1)] {
+        let mut bench = bench();
+        bench.io.ticks_per_frame = 10;
+        bench.learner.live().set_lease(SHARED, NOW + 5);
+        let mut burst = [HeapFrame::new(&frame(BROADCAST, ANN, Some(10)))].into_iter().collect();
+        bench.worker.burst(&mut bench.io, SHARED, &mut burst, NOW);
+        bench.learner.live().set_lease(SHARED, first_end);
+        bench.learner.live().set_first_end(first_end);
+
+        bench.worker.flush(&mut bench.io, NOW);
+
+        let seen = bench.seen();
+        assert_eq!((seen.sent.len(), seen.dropped), (sent, vec![STANDBY; 4 - sent]));
+    }
 }

@@ -82,7 +82,7 @@ impl<F: Frame> Egress<F> {
     pub(super) fn send<I: Io<Frame = F>>(&mut self, io: &mut I, interface: InterfaceId, now: u64) {
         self.send_queue(io, interface, |bin| &mut bin.ahead, now);
         if self.gate.is_closed(interface, || io.now(now)) {
-            self.withhold(io, interface, io.now(now));
+            self.withhold(io, interface, now);
         }
         self.send_queue(io, interface, |bin| &mut bin.data, now);
     }

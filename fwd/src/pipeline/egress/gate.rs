@@ -19,7 +19,7 @@ use crate::live::{Lease, Live, NO_LEASE};
 pub(in crate::pipeline) struct Gate {
     live: Arc<Live>,
     /// The least end of the leases under which frames were taken or flooded since the last flush. From then on
-    /// another host may have forwarded the same frames.
+    /// another host may have forwarded the same frames, unless the leases were extended.
     taken_until: u64,
 }
 
@@ -64,6 +64,12 @@ impl Gate {
         note.needs_lease() || now >= self.taken_until
     }
 
+    /// Takes note that leases were extended since they were relied on. Then no other host has forwarded in between:
+    /// a lease that was lost comes back only with other tables, and those a worker takes between two turns.
+    fn renew(&mut self) {
+        self.taken_until = self.taken_until.max(self.live.first_end());
+    }
+
     /// Nothing waits any more.
     #[inline]
     pub(super) const fn end_turn(&mut self) {
@@ -72,7 +78,7 @@ impl Gate {
 }
 
 impl<F: Frame> Egress<F> {
-    /// Drops the data for one device that must not leave any more.
+    /// Drops the data for one device that must not leave any more, unless the worker was only held up.
     #[cold]
     pub(super) fn withhold<I: Io<Frame = F>>(
         &mut self,
@@ -80,6 +86,11 @@ impl<F: Frame> Egress<F> {
         interface: InterfaceId,
         now: u64,
     ) {
+        self.gate.renew();
+        if !self.gate.is_closed(interface, || io.now(now)) {
+            return;
+        }
+        let now = io.now(now);
         let Some(bin) = self.bins.get_mut(interface.index()) else { return };
         let (frames, notes) = (std::mem::take(&mut bin.data.frames), bin.data.notes);
         for (frame, note) in frames.into_iter().zip(notes) {
