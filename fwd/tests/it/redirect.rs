@@ -10,6 +10,7 @@ use bridge_model::types::{InterfaceId, MacAddr};
 use bridge_model::wire::tunnel::Mark;
 use fwd::BURST;
 use fwd::mac::Isa;
+use fwd::trace::{Step, what_if};
 
 use crate::bench::Bench;
 use crate::differential::{check_burst, expected};
@@ -70,12 +71,18 @@ fn redirected(site: &str, isa: Isa) -> Vec<(usize, u8, u64)> {
         for to in STATION..STATION + 6 {
             let sent =
                 marked(&bench, PEERS[peer], (5001, Mark(mark)), &frame(to, STATION + 9, None));
+            let steps = what_if(&bench.image, UP, &sent).steps;
             let outcome = oracle.frame(NOW, UP, &sent);
             assert_eq!(bench.frame(NOW, UP, &sent), expected(&outcome), "{peer} {mark} {to:x}");
             assert_eq!(bench.learned(), oracle.learned(), "{peer} {mark} {to:x}");
             let seen = bench.burst(NOW, UP, &[&sent[..]; BURST]);
             check_burst(&seen, &vec![sent; BURST], &vec![outcome.clone(); BURST], "a burst");
-            if outcome.copies().iter().any(|copy| copy.interface == UP) {
+            let is_redirected = outcome.copies().iter().any(|copy| copy.interface == UP);
+            assert_eq!(steps.contains(&Step::Redirected), is_redirected, "{steps:?}");
+            let is_elsewhere = |step: &Step| matches!(step, Step::SourceElsewhere { .. });
+            let was_redirected = peer < 2 && Mark(mark) == Mark::REDIRECTED;
+            assert_eq!(steps.iter().any(is_elsewhere), was_redirected, "{mark} {steps:?}");
+            if is_redirected {
                 redirected.push((peer, mark, to - STATION));
             }
         }
