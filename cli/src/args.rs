@@ -103,7 +103,7 @@ pub(crate) enum Command {
     Underlay,
     /// Show which frames were dropped, why, and what to do about it
     Drops(Drops),
-    /// Explain a drop reason, an error, an exit code or a field; needs no daemon
+    /// Explain a drop reason, an error, an exit code, a field or a term; needs no daemon
     Explain(Explain),
     /// Check a site file (offline) or this host, before anything is changed
     Check(Check),
@@ -324,7 +324,7 @@ pub(crate) struct Drops {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("what").required(true).args(["name", "list", "markdown"]))]
 pub(crate) struct Explain {
-    /// What to explain: `vlan_unknown`, `SITE_INVALID`, `12`, `trunks.native`, ...
+    /// What to explain: `vlan_unknown`, `SITE_INVALID`, `12`, `trunks.native`, `witness`, ...
     pub(crate) name: Option<String>,
     /// List everything that can be explained
     #[arg(long)]

@@ -94,8 +94,8 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "Have an administrator issue one: `sluice cluster certificate` or `sluice cluster token`.",
         ),
         ErrorReason::RoleInsufficient => (
-            "The client's role does not allow this.",
-            "Have an administrator do it, or issue a certificate with a higher role.",
+            "The client's role does not allow this, or that of the host that was asked.",
+            "Have an administrator do it, or issue a certificate with a higher role. What concerns members is asked of a gateway or a witness.",
         ),
         ErrorReason::TokenInvalid => (
             "The token is unknown, expired, used, or for something else.",

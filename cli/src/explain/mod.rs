@@ -6,6 +6,7 @@ mod conditions;
 mod fields;
 mod markdown;
 mod mistakes;
+mod terms;
 
 use bridge_model::nearest::nearest;
 use bridge_model::reason::{DropReason, PuntReason};
@@ -33,6 +34,8 @@ pub(crate) enum Sort {
     ExitCode,
     /// A key in a site file.
     SiteField,
+    /// A word of the trade that messages use.
+    Term,
 }
 
 impl Sort {
@@ -46,6 +49,7 @@ impl Sort {
             Self::Mistake => "mistake in a site document",
             Self::ExitCode => "exit code",
             Self::SiteField => "field of the site file",
+            Self::Term => "term",
         }
     }
 }
@@ -139,7 +143,7 @@ fn of_exit(exit: Exit) -> Topic {
     }
 }
 
-/// Every topic: drop reasons, protocols, errors, conditions, mistakes, exit codes, fields.
+/// Every topic: drop reasons, protocols, errors, conditions, mistakes, exit codes, fields, terms.
 pub(crate) fn topics() -> Vec<Topic> {
     let errors = ErrorReason::all();
     DropReason::ALL
@@ -151,6 +155,7 @@ pub(crate) fn topics() -> Vec<Topic> {
         .chain(mistakes::topics())
         .chain(Exit::ALL.iter().map(|&exit| of_exit(exit)))
         .chain(fields::topics())
+        .chain(terms::topics())
         .collect()
 }
 
@@ -196,7 +201,7 @@ fn matches(topic: &Topic, name: &str) -> bool {
             let by_name = Exit::ALL.iter().find(|exit| exit.code().to_string() == topic.name);
             digits == Some(&topic.name) || by_name.is_some_and(|exit| exit.name() == name)
         }
-        Sort::SiteField => false,
+        Sort::SiteField | Sort::Term => false,
     }
 }
 
