@@ -13,7 +13,7 @@ use bridge_model::lacp::{Data, Hold};
 use bridge_model::replicated::{
     Action, Author, Change, ClusterId, Edit, Guards, Replicated, WallTime,
 };
-use bridge_model::right::{Rights, Table};
+use bridge_model::right::Line;
 use bridge_model::topology::{Kind, LinkKey, RedundancyMode};
 use bridge_model::types::{Name, Revision};
 use cluster::host::{Cluster, Report, SILENCE, stranded};
@@ -281,14 +281,8 @@ impl Agent {
     /// This host could forward VLANs that need a lease, and has none.
     fn is_unleased(&self, state: &Replicated) -> bool {
         let me = state.members.by_name(&self.shared.host.name).map(|member| member.id);
-        let term = state.rights.as_deref().map(Rights::term);
-        let mut lines =
-            term.into_iter().flat_map(|term| term.segments.values()).flat_map(Table::lines);
-        let has_part = lines.any(|line| {
-            line.backup.is_some()
-                && !line.is_alone()
-                && line.holders().any(|holder| Some(holder) == me)
-        });
+        let lines = state.rights.iter().flat_map(|rights| rights.leased());
+        let has_part = lines.flat_map(Line::holders).any(|holder| Some(holder) == me);
         has_part && self.cluster.leases().is_some_and(|leases| leases.overview().lease.is_none())
     }
 
@@ -372,6 +366,7 @@ impl Agent {
             drained: drained(&state, now),
             weak: found.weak,
             waiting: found.waiting,
+            lost_guards: found.lost_guards,
             trial: state.trial.map(|trial| (trial.revision, left(trial.deadline.0))),
         };
         self.shared.observed.lock().cluster = view;

@@ -77,9 +77,9 @@ reasons! {
     NoLeader = "NO_LEADER", Error,
         "Forwarding goes on unless LEASE_LOST stands beside this; changes are refused until a majority of the voters reach each other.",
         "See `sluice cluster status`: start the members that are missing, or repair the network between them.";
-    /// Too few guards answer this host for a lease.
+    /// Too few guards answer for a lease: this host, or any.
     LeaseLost = "LEASE_LOST", Error,
-        "This host joins no VLAN to its bridge; in mode `mlag` it sends nothing that is flooded to its trunks. Another one does if it has a majority.",
+        "A host without a lease joins no VLAN to its bridge; in mode `mlag` it sends nothing that is flooded to its trunks. Another one does if it has a majority.",
         "See `sluice cluster status`: bring up the members that are missing, or the UDP way to them (port as for members).";
     /// Hosts that are to forward VLANs are not there or have no working trunk, and no other one may.
     VlansWaiting = "VLANS_WAITING", Error,

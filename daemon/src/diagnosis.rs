@@ -49,6 +49,7 @@ pub fn conditions(shared: &Shared, now: Duration) -> Vec<Condition> {
     overload(&observed, &mut list);
     drop(observed);
     mac_table(shared, &mut list);
+    cluster::fold_dead_members(&mut list);
     sort(&mut list);
     list
 }

@@ -204,7 +204,6 @@ impl Keeper {
 
     fn claim(&self, rights: &Rights, hosts: &BTreeMap<NodeId, Name>, gate: &right::Gate) -> Claim {
         let line = gate.line;
-        let is_first = || !rights.previous().is_some_and(right::Term::is_guarded);
         if hosts.get(&line.designated) != Some(&self.host) || !rights.term().is_guarded() {
             // Where nobody guards, a lease never ends once it is sure that no other host has one.
             Claim::Lease
@@ -213,10 +212,10 @@ impl Keeper {
                 gate.was.is_none_or(|was| was.holders().all(|one| one == line.designated));
             let never_shared = was_alone || self.is_irreplaceable.load(Ordering::Relaxed);
             if never_shared { Claim::Always } else { Claim::Alone }
-        } else if line.backup.is_none() && is_first() {
-            Claim::First
-        } else {
+        } else if rights.needs_lease(line) {
             Claim::Lease
+        } else {
+            Claim::First
         }
     }
 
@@ -450,6 +449,14 @@ pub fn add(vids: &mut Vids, more: &Vids) {
     for (gateway, more) in more {
         vids.entry(gateway.clone()).or_default().add(more);
     }
+}
+
+/// Keeps the VIDs that are among `those`, by gateway bridge.
+pub fn keep(vids: &mut Vids, those: &Vids) {
+    vids.retain(|gateway, vids| {
+        *vids = those.get(gateway).map(|those| those.intersection(vids)).unwrap_or_default();
+        !vids.is_empty()
+    });
 }
 
 /// Gateway bridges that no trunk of this host leads to now, for want of carrier there or of any way to the

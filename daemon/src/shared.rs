@@ -105,6 +105,8 @@ pub struct ClusterView {
     pub silent: Vec<Name>,
     /// For how long this host has had no lease, if it has a part in VLANs that need one.
     pub unleased: Option<Duration>,
+    /// The guards that are gone, if they are so many that nobody has a lease, and some VLAN needs one.
+    pub lost_guards: Vec<Name>,
     /// The longest time between two turns of the thread that holds leases, if it pulses.
     pub pulse_gap_max: Option<Duration>,
     /// Gateway bridges with trunks on several hosts and no fail-over between them.

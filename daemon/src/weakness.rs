@@ -25,6 +25,8 @@ pub struct Found {
     pub weak: Vec<(Name, String)>,
     /// What has stopped.
     pub waiting: Vec<Waiting>,
+    /// The guards that are gone, if no majority is left and some VLAN needs a lease.
+    pub lost_guards: Vec<Name>,
 }
 
 #[derive(Debug, PartialEq, Eq)]
@@ -74,9 +76,10 @@ impl Weakness {
 /// What has stopped, and what would. Nothing would of a host that is alone: it has no other to fail over to.
 pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
     let waiting = state.waiting(|host| !missing.gone.contains(host), &missing.stranded);
+    let lost_guards = lost_guards(state, &missing.gone);
     let gateways = state.members.iter().filter(|member| member.role == MemberRole::Gateway);
     if gateways.count() < 2 {
-        return Found { weak: Vec::new(), waiting };
+        return Found { weak: Vec::new(), waiting, lost_guards };
     }
     let weak = state.topology.gateway_bridges.values().filter_map(|gateway| {
         let stopped = waiting.iter().filter(|waiting| waiting.gateway == gateway.name);
@@ -85,7 +88,21 @@ pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
         let words: Vec<String> = points.iter().map(in_words).collect();
         (!words.is_empty()).then(|| (gateway.name.clone(), words.join("; ")))
     });
-    Found { weak: weak.collect(), waiting }
+    Found { weak: weak.collect(), waiting, lost_guards }
+}
+
+/// See [`Found::lost_guards`]. A host that has no part in leases hears no guard, and can tell only this way.
+fn lost_guards(state: &Replicated, gone: &[Name]) -> Vec<Name> {
+    let rights = state.rights.as_deref().filter(|rights| rights.leased().next().is_some());
+    let Some(guards) = rights.map(|rights| &rights.term().guards) else { return Vec::new() };
+    let lost = |guard| {
+        let member = state.members.get(guard).filter(|member| gone.contains(&member.name));
+        member.map(|member| member.name.clone())
+    };
+    if guards.has_majority(|guard| lost(guard).is_none()) {
+        return Vec::new();
+    }
+    guards.iter().filter_map(lost).collect()
 }
 
 /// What stops when one of these fails.
@@ -167,8 +184,9 @@ mod tests {
     use std::time::Duration;
 
     use bridge_model::replicated::{Drain, Member, WallTime};
-    use bridge_model::right::{Flags, GuardSet, Term};
+    use bridge_model::right::{Flags, GuardSet, Line, Table, Term};
     use bridge_model::site;
+    use bridge_model::types::VlanId;
 
     use super::*;
 
@@ -304,6 +322,25 @@ vlanLinks:
         alone.key = [0; 32];
         state.members = Members::new([alone], []);
         assert_eq!(state.waiting(|_| false, &none), []);
+    }
+
+    #[test]
+    fn guards_are_missed_when_no_majority_is_left_and_a_vlan_needs_a_lease() {
+        let lost = |line: Line, gone: &[&str]| {
+            let mut state = state();
+            let before = state.rights.as_deref().unwrap().term().clone();
+            let table = Table::new([(VlanId::new(10).unwrap(), line)]).unwrap();
+            let segments = [("gw".parse().unwrap(), table)].into();
+            let term = Term { epoch: Epoch(2), segments, ..before.clone() };
+            state.rights = Some(Arc::new(Rights::new(term, Some(before))));
+            let gone: Vec<Name> = gone.iter().map(|name| name.parse().unwrap()).collect();
+            lost_guards(&state, &gone).iter().map(Name::as_str).collect::<Vec<_>>().join(" ")
+        };
+        // What is left when the other gateway has died.
+        let last = Line { designated: NodeId(1), backup: None };
+        assert_eq!(lost(last, &["gw-2"]), "");
+        assert_eq!(lost(last, &["gw-2", "gw-3"]), "gw-2 gw-3");
+        assert_eq!(lost(Line::alone(NodeId(1)), &["gw-2", "gw-3"]), "");
     }
 
     #[test]

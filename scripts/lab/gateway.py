@@ -191,6 +191,10 @@ class Gateway:
             return voters == set(names) and cluster.get("leader") in names
         return self.wait_cluster(settled, seconds)
 
+    def said(self, *command):
+        """What a command prints, whatever it ends with, as one line."""
+        return " ".join(self.cli(*command, check=False).stdout.split())
+
     def reasons(self):
         """{(reason, object)} of the conditions that `sluice status` shows."""
         return {(condition["reason"], condition.get("object", "")) for condition

@@ -189,6 +189,11 @@ impl Peer {
         Some(self.until.get(&(epoch, segment)).map_or(held, |until| held.min(*until)))
     }
 
+    /// Whether it gave up a segment of one of these epochs, having no trunk for it that works.
+    pub(super) fn gave_up(&self, epoch: Epoch, segment: u16) -> bool {
+        self.until.contains_key(&(epoch, segment))
+    }
+
     fn note_held(&mut self, now: Duration, pulse: &Pulse) {
         let epoch = pulse.claimed;
         for segment in &pulse.given_up {

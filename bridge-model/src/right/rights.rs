@@ -263,6 +263,18 @@ impl Rights {
         self.term.epoch
     }
 
+    /// Whether the VIDs of a line stop when too few guards answer. Not those that no other host has a trunk for, and not
+    /// in the first term with guards, which has no backups: who forwarded before goes on until it has had a lease.
+    pub fn needs_lease(&self, line: Line) -> bool {
+        let is_first = line.backup.is_none() && !self.previous().is_some_and(Term::is_guarded);
+        self.term.is_guarded() && !line.is_alone() && !is_first
+    }
+
+    /// The lines of all segments of which that is true.
+    pub fn leased(&self) -> impl Iterator<Item = Line> + '_ {
+        self.gates.iter().map(|gate| gate.line).filter(|line| self.needs_lease(*line))
+    }
+
     /// The gates, in the order of their numbers.
     pub fn gates(&self) -> &[Gate] {
         &self.gates

@@ -48,8 +48,10 @@ impl Claimant {
         let segment = u16::try_from(segment).ok()?;
         let others = gate.was.into_iter().flat_map(Line::holders).filter(|host| *host != self.me);
         let sign = |from: NodeId| {
-            let last_sign = evidence.peers.get(from)?.held(old.epoch, segment)?;
-            let had_failed = self.is_condemned(evidence, old, from);
+            let peer = evidence.peers.get(from)?;
+            let last_sign = peer.held(old.epoch, segment)?;
+            let had_failed =
+                self.is_condemned(evidence, old, from) || peer.gave_up(old.epoch, segment);
             Some(Succession { from, last_sign, had_failed })
         };
         // The designated one comes first, and its backup forwarded only if that one had failed.

@@ -6,7 +6,7 @@ use std::time::Duration;
 use bridge_model::replicated::NodeId;
 use bridge_model::right::{
     Action, Echo, Epoch, Event, Flags, GateId, GuardSet, Incarnation, InvalidGuards, Node, Pulse,
-    Readiness, Rights, Term, Timing, Verdict,
+    Readiness, Rights, Table, Term, Timing, Verdict,
 };
 
 use crate::world::{first_term, line, segment, vid};
@@ -185,6 +185,24 @@ fn a_host_that_died_while_another_guard_restarted_is_not_waited_for_longer_than_
         assert!(!member.node.is_settled(), "what its last run echoed may still count");
         member.run_with_witness(1, condemns);
         assert_eq!(member.node.is_settled(), condemns);
+    }
+}
+
+#[test]
+fn what_a_new_term_takes_from_a_host_without_a_trunk_is_no_planned_move() {
+    for has_no_trunk in [false, true] {
+        let mut member = Member::new(2, 1);
+        let mut pulse = member.pulse(1);
+        pulse.given_up.extend(has_no_trunk.then_some(0));
+        member.event(Event::Received(vec![pulse]));
+        let mut term = first_term(2);
+        term.segments.insert(segment(), Table::new([(vid(10), line(2, 1))]).unwrap());
+        member.event(Event::Committed(Arc::new(Rights::new(term, Some(first_term(1))))));
+        member.event(Event::Applied(Epoch(2)));
+
+        let before = member.node.succession(GateId(0)).unwrap();
+
+        assert_eq!((before.from, before.had_failed), (NodeId(1), has_no_trunk));
     }
 }
 

@@ -56,7 +56,8 @@ pub(super) async fn failover<W: Write>(
     given: Failover,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let before = takeovers(&cluster(client).await?);
+    let at_first = cluster(client).await?;
+    let before = takeovers(&at_first);
     let (target, what) = target(given.target.as_deref());
     if !given.yes {
         confirm(&format!("Let {what} fail? Its VLANs stop for some milliseconds."))?;
@@ -83,7 +84,10 @@ pub(super) async fn failover<W: Write>(
     let is_good = |by: &By| gap(&by.takeover) <= given.aim && by.duplicates() == 0;
     let good = !wanted.is_empty() && takeovers.iter().all(is_good);
     let shown = Shown { host: answer.host, good, takeovers };
-    let text = text(&shown, wanted.len(), given.aim);
+    let text = match wanted.len() {
+        0 => idle(&shown.host, &at_first),
+        count => text(&shown, count, given.aim),
+    };
     out.report(&Report { value: &shown, names: vec![shown.host.clone()], text })?;
     Ok(if good { Exit::Ok } else { Exit::Problems })
 }
@@ -121,11 +125,18 @@ fn vids(vlans: &[VlansOfGatewayBridge]) -> BTreeSet<(&str, u32)> {
     named.flat_map(|(name, vids)| vids.into_iter().map(move |vid| (name, vid))).collect()
 }
 
+/// What is said of a host that forwards nothing, and who does.
+fn idle(host: &str, cluster: &Cluster) -> String {
+    let mut others = cluster.members.iter().filter(|member| member.name != host);
+    let other = others.find(|member| member.forwarded_vlans.is_some_and(|vlans| vlans > 0));
+    let hint = other.map_or_else(String::new, |other| {
+        format!("  {0} does: `sluice drill failover {0}`\n", other.name)
+    });
+    format!("{host} forwards no VLAN: there was nothing to take over\n{hint}")
+}
+
 fn text(shown: &Shown, wanted: usize, aim: Duration) -> String {
     let host = &shown.host;
-    if wanted == 0 {
-        return format!("{host} forwards no VLAN: there was nothing to take over\n");
-    }
     let mut table =
         Table::new(&[&["GATEWAY BRIDGE", "VLANS", "FROM", "TO", "GAP"][..], &OUTCOME].concat());
     for By { to, takeover } in &shown.takeovers {

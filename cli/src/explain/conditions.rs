@@ -38,7 +38,7 @@ const CONDITIONS: &[(&str, &str, &str)] = &[
     ),
     (
         "LEASE_LOST",
-        "Too few guards answer this host for a lease, so that it joins no VLAN to its bridge; in mode `mlag`, it floods to none.",
+        "Too few guards answer this host, or any. Without a lease a host joins no VLAN to its bridge; in mode `mlag`, it floods to none.",
         "See `sluice cluster status`: bring up the members that are missing, or the UDP way to them.",
     ),
     (

@@ -15,7 +15,7 @@ use fwd::mac::EntryView;
 
 use super::Control;
 use crate::convergence::Outcome;
-use crate::leases::{Vids, add, ticks};
+use crate::leases::{Vids, add, keep, ticks};
 use crate::shared::SiteView;
 
 /// How long traffic is waited for after each round of announcements: any one of them may be lost.
@@ -73,11 +73,7 @@ impl Control {
     fn announce(&self, watch: &mut Watch) -> usize {
         let (site, aftermath) = (self.shared.site(), self.live.aftermath());
         // What another host forwards by now must not be drawn here again.
-        let open = self.view.leases.as_ref().map(|leases| &leases.open);
-        for (gateway, vids) in &mut watch.opened {
-            let open = open.and_then(|open| open.get(gateway));
-            *vids = open.map(|open| open.intersection(vids)).unwrap_or_default();
-        }
+        keep(&mut watch.opened, self.view.leases.as_ref().map_or(&Vids::new(), |one| &one.open));
         let listeners = listeners(&site, &watch.opened);
         if listeners.is_empty() {
             return 0;

@@ -1,6 +1,9 @@
 //! What an operator has to know of the cluster.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
+
+use bridge_model::types::Name;
 
 use super::HOST;
 use crate::condition::{Condition, Reason};
@@ -11,7 +14,7 @@ const ELECTION: Duration = Duration::from_secs(3);
 
 /// Whether `LEASE_LOST` is shown: then this host does not know who forwards.
 pub(super) fn has_lost_lease(view: &ClusterView) -> bool {
-    view.unleased.is_some_and(|age| age >= ELECTION)
+    view.unleased.is_some_and(|age| age >= ELECTION) || !view.lost_guards.is_empty()
 }
 
 /// The conditions of the cluster as this host sees it.
@@ -20,12 +23,13 @@ pub(super) fn conditions(observed: &Observed, list: &mut Vec<Condition>) {
     let election = |age: &Duration| *age >= ELECTION;
     // Whoever cannot take part in the cluster knows nothing of a leader.
     let leaderless = view.leaderless.filter(election).filter(|_| view.trouble.is_none());
-    let lasting = [
-        (Reason::NoLeader, "the cluster has no leader", leaderless),
-        (Reason::LeaseLost, "this host has no lease", view.unleased.filter(election)),
-    ];
-    for (reason, message, age) in lasting.into_iter().filter(|(_, _, age)| age.is_some()) {
-        list.push(Condition { age, ..Condition::new(reason, HOST, message) });
+    if leaderless.is_some() {
+        let condition = Condition::new(Reason::NoLeader, HOST, "the cluster has no leader");
+        list.push(Condition { age: leaderless, ..condition });
+    }
+    if has_lost_lease(view) {
+        let condition = Condition::new(Reason::LeaseLost, HOST, lease_lost(view));
+        list.push(Condition { age: view.unleased, ..condition });
     }
     let mut add = |reason, object: &str, message: String| {
         list.push(Condition::new(reason, object, message));
@@ -69,6 +73,32 @@ pub(super) fn conditions(observed: &Observed, list: &mut Vec<Condition>) {
     }
 }
 
+fn lease_lost(view: &ClusterView) -> String {
+    if view.lost_guards.is_empty() {
+        return "this host has no lease".to_owned();
+    }
+    let guards: Vec<&str> = view.lost_guards.iter().map(Name::as_str).collect();
+    format!(
+        "most guards are missing ({}): no gateway has a lease, unless it is this host that is cut off",
+        guards.join(", ")
+    )
+}
+
+/// A member that neither the cluster nor a tunnel reaches is one matter and not two, and no error of this host.
+pub(super) fn fold_dead_members(list: &mut Vec<Condition>) {
+    let mut tunnels = BTreeSet::new();
+    let down = list.iter().filter(|one| one.reason == Reason::TunnelDown);
+    let down: BTreeSet<String> = down.map(|one| one.object.clone()).collect();
+    for silent in list.iter_mut().filter(|one| one.reason == Reason::MemberSilent) {
+        let host = silent.object.replacen("members/", "hosts/", 1);
+        if down.contains(&host) {
+            silent.message.push_str(", and the tunnel to it is down");
+            tunnels.insert(host);
+        }
+    }
+    list.retain(|one| one.reason != Reason::TunnelDown || !tunnels.contains(&one.object));
+}
+
 /// A time in its largest unit.
 fn ago(age: Duration) -> String {
     let seconds = age.as_secs();
@@ -82,8 +112,6 @@ fn ago(age: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
-    use std::collections::BTreeSet;
-
     use bridge_model::replicated::Waiting;
     use bridge_model::topology::VlanSet;
     use bridge_model::types::Revision;
@@ -113,6 +141,7 @@ mod tests {
             trouble: None,
             silent: vec!["gw-b".parse().unwrap()],
             unleased: Some(minute),
+            lost_guards: Vec::new(),
             unguarded: vec!["gw".parse().unwrap()],
             trial: Some((Revision(7), minute)),
             drained: vec![("gw-b".parse().unwrap(), "local:root".to_owned(), minute)],
@@ -144,6 +173,34 @@ mod tests {
             reasons(&Observed { refused, cluster, unserved, ..Observed::default() }),
             expected
         );
+    }
+
+    #[test]
+    fn a_host_without_a_part_in_leases_says_that_nobody_has_one_and_not_what_would_stop() {
+        let weak = vec![("gw".parse().unwrap(), "VLAN 10 stops if host gw-a fails".to_owned())];
+        let mut observed =
+            Observed { cluster: ClusterView { weak, ..Default::default() }, ..Default::default() };
+        assert_eq!(reasons(&observed), [("SINGLE_FAILURE", "gatewayBridges/gw".to_owned())]);
+
+        observed.cluster.lost_guards = ["gw-b", "w-1"].map(|name| name.parse().unwrap()).into();
+        assert_eq!(reasons(&observed), [("LEASE_LOST", "host".to_owned())]);
+        assert!(lease_lost(&observed.cluster).contains("(gw-b, w-1)"));
+    }
+
+    #[test]
+    fn the_tunnel_to_a_dead_member_is_no_error_of_this_host() {
+        let mut list = vec![
+            Condition::new(Reason::TunnelDown, "hosts/dead", ""),
+            Condition::new(Reason::TunnelDown, "hosts/alive", ""),
+            Condition::new(Reason::MemberSilent, "members/dead", "silent"),
+            Condition::new(Reason::MemberSilent, "members/mute", "silent"),
+        ];
+
+        fold_dead_members(&mut list);
+
+        let left: Vec<_> = list.iter().map(|one| (&*one.object, &*one.message)).collect();
+        let dead = ("members/dead", "silent, and the tunnel to it is down");
+        assert_eq!(left, [("hosts/alive", ""), dead, ("members/mute", "silent")]);
     }
 
     #[test]

@@ -21,7 +21,7 @@ use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 use cluster::leases::Order;
 
-use super::{Keeper, State, duration, open, ticks};
+use super::{Keeper, State, duration, keep, open, ticks};
 
 /// How long the heir watches before the old host stops: more than a frame may be under way.
 const WATCH: Duration = Duration::from_millis(40);
@@ -108,11 +108,7 @@ impl Keeper {
         if me.is_some_and(|me| passing.leavers.contains(&me))
             && let Some(running) = running.filter(|running| running.rights.epoch() < passing.epoch)
         {
-            passing.vids.retain(|gateway, vids| {
-                let open = running.open.get(gateway);
-                *vids = open.map(|open| open.intersection(vids)).unwrap_or_default();
-                !vids.is_empty()
-            });
+            keep(&mut passing.vids, &running.open);
         }
         passing.vids.clone()
     }

@@ -197,3 +197,16 @@ fn an_image_without_leases_does_not_go_by_the_end_of_one_before() {
     keeper.expect(Epoch(2), &site.topology, &site.view);
     assert_eq!(keeper.live.lease(InterfaceId(0)), u64::MAX);
 }
+
+#[test]
+fn of_vlans_that_were_opened_those_are_left_out_that_another_host_has_got_since() {
+    let vids = |sets: &[(&str, &[u16])]| -> Vids {
+        let set = |raw: &[u16]| raw.iter().copied().map(vid).collect();
+        sets.iter().map(|(gateway, raw)| (gateway.parse().unwrap(), set(raw))).collect()
+    };
+    let mut opened = vids(&[("a", &[10, 20]), ("b", &[10]), ("c", &[10])]);
+
+    keep(&mut opened, &vids(&[("a", &[20, 30]), ("b", &[20])]));
+
+    assert_eq!(opened, vids(&[("a", &[20])]));
+}

@@ -66,7 +66,7 @@ def _told(report, pair):
     words = f"VLAN {VID} waits for a working trunk on {' or '.join(GATEWAYS)}"
     for host, command in ((first, ("status",)), (far, ("status",)), (first, ("cluster", "status"))):
         def said(host=host, command=command):
-            return " ".join(host.cli(*command, check=False).stdout.split())
+            return host.said(*command)
         report.check(f"both trunks are down: `{' '.join(command)}` on {host.name} says what waits",
                      wait_until(lambda said=said: words in said(), 20, 0.2), said())
     for plug in plugs:
@@ -81,6 +81,16 @@ def _told(report, pair):
     wait_until(misses_witness, 30, 0.2)
     refused = [first.cli("drill", "failover", name, "--yes", check=False).stderr for name in GATEWAYS]
     report.check("without the witness no host is drilled", any("too few guards" in why for why in refused), refused)
+    pair.witness.start()
+    wait_until(pair.is_redundant, 30, 0.1)
+
+    # One after the other, so that a term without a backup is in force when the majority goes.
+    pair.kill(GATEWAYS[1])
+    first.wait_reason("MEMBER_SILENT")
+    pair.kill(WITNESS)
+    for host in (first, far):
+        report.check(f"a gateway dies, and then the witness: {host.name} says that there is no lease",
+                     host.wait_reason("LEASE_LOST"), host.reasons())
 
 
 def _control(report, pair):
@@ -147,6 +157,9 @@ def planned(report, pair):
     refused = rest.cli("drain", other, check=False)
     report.check(f"{other} is not drained as well: nobody else is left",
                  refused.returncode != 0 and "nobody would forward VLAN" in refused.stderr, refused.stderr)
+    forced = rest.said("drain", other, "--force")
+    report.check("by force it is, and the answer names what has stopped", f"nobody forwards VLAN {VID}" in forced, forced)
+    rest.cli("undrain", other)
     host.stop(30)
     host.restart(seconds=60)
     pair.settle()
@@ -155,6 +168,8 @@ def planned(report, pair):
     rest.cli("undrain", name)
     pair.settle()
     report.check("and forwards nothing for being called back", pair.forwarder() == other)
+    idle = rest.said("drill", "failover", name, "--yes")
+    report.check(f"a drill of {name} finds nothing, and proposes {other}", f"drill failover {other}" in idle, idle)
     drill = wait_until(lambda: rest.cli("drill", "failover", other, "--yes", "--aim", f"{GAP_MS:.0f}ms",
                                         check=False).returncode == 0, 30, 1)
     report.check(f"a drill lets {other} fail, and {name} takes over", drill and pair.forwarder() == name)

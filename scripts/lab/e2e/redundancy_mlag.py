@@ -78,10 +78,12 @@ def _without_others(report, bond):
     bond.gateways[last].apply(site(bond.fabric, bond.physical(), GATEWAYS))
     both = wait_until(lambda: bond.enabled() == set(GATEWAYS), 30, 0.05)
     bond.kill(gone)
-    alone = bond.gateways[last].wait_reason("TUNNEL_DOWN", seconds=20)
+    alone = wait_until(lambda: "the tunnel to it is down" in bond.gateways[last].said("status"), 20, 0.1)
     leaves = wait_until(lambda: last not in bond.enabled(), 2, 0.05)
     report.check(f"{gone} dies, and no tunnel of {last} leads anywhere: {last} stays in the bond",
                  both and alone and not leaves, (both, alone, bond.gateways[last].reasons()))
+    said = bond.gateways[last].said("status")
+    report.check("and does not say of itself that it has failed", "FAILED" not in said, said)
 
 
 def _own_guest(report, bond):
@@ -136,7 +138,8 @@ def _redirected(report, bond):
             report.check(f"case 66: the link of {name} is down, and what a foreign endpoint sends there arrives once",
                          len(seen(number)) == _REDIRECTED, len(seen(number)))
             known = bond.gateways[other].cli("fdb", "show", "--mac", numbered.address(sender)).stdout
-            report.check(f"{other} does not take its sender for a station of {name}", f"@{name}" not in known, known)
+            report.check(f"{other} does not take its sender for a station of {name}",
+                         seen(number) and f"@{name}" not in known, known)
             plug()
             bond.settle()
 

@@ -43,6 +43,7 @@ pub(super) async fn drain(
         let forced = ", or accept that they stop: --force";
         check(backend, &state, (&member, forced)).await?;
     }
+    let dark = dark_without(backend, &state, &member);
     let action = Action::Drain { member: member.id, forced: request.force };
     let index = backend.propose(action, author, None).await?.index;
     let name = &member.name;
@@ -66,6 +67,11 @@ pub(super) async fn drain(
     };
     let is_quiet = tokio::time::timeout(PATIENCE, quiet).await.is_ok();
     let mut notes = Vec::new();
+    if member.role == MemberRole::Host {
+        notes.push(format!("{name} is no gateway and had none; its access ports work on"));
+    } else if !dark.is_empty() {
+        notes.push(format!("nobody forwards {} now", in_words(&dark)));
+    }
     if is_silent {
         notes.push(format!(
             "{name} is not heard: it forwards by what it knows until it reaches the cluster again"
@@ -147,7 +153,9 @@ fn member(backend: &dyn Backend, state: &Replicated, name: &str) -> Result<Membe
     let own = &backend.options().name;
     let name = field::optional_name("name", name)?.unwrap_or_else(|| own.clone());
     state.members.by_name(&name).cloned().ok_or_else(|| {
-        let message = format!("there is no member {name}: see `sluice cluster status`");
+        let trunk = format!(" (trunks/{name} is a trunk)");
+        let trunk = if state.topology.trunks.contains_key(&name) { &trunk } else { "" };
+        let message = format!("there is no member {name}{trunk}: see `sluice cluster status`");
         Failure::new(ErrorReason::ResourceNotFound, message).with("member", &name)
     })
 }
@@ -194,14 +202,18 @@ fn is_given_away(state: &Replicated, member: NodeId) -> bool {
     !state.rights.as_deref().is_some_and(|rights| rights.term().designates(member))
 }
 
+/// The VLANs that no other host that is heard could forward.
+fn dark_without(backend: &dyn Backend, state: &Replicated, host: &Member) -> Vlans {
+    state.dark_without(&host.name, |other| *other == host.name || is_there(backend, other))
+}
+
 /// Refuses if some VLAN would be dark without a host: by the site, or because of how things are. `or` ends the remedy.
 async fn check(
     backend: &dyn Backend,
     state: &Replicated,
     (host, or): (&Member, &str),
 ) -> Result<(), Failure> {
-    let dark =
-        state.dark_without(&host.name, |other| *other == host.name || is_there(backend, other));
+    let dark = dark_without(backend, state, host);
     let is_guarded = is_guarded(state);
     if !dark.is_empty() {
         let remedy = if is_guarded {
@@ -233,15 +245,17 @@ async fn check(
 }
 
 fn refusal(host: &Member, what: &str, vlans: &Vlans, remedy: &str) -> Failure {
-    let vlans = vlans.iter().map(in_words).collect::<Vec<_>>().join(" and ");
-    let message = format!("without {} {what} {vlans}: {remedy}", host.name);
+    let message = format!("without {} {what} {}: {remedy}", host.name, in_words(vlans));
     Failure::new(ErrorReason::NoOtherWay, message).with("host", &host.name)
 }
 
 /// `VLANs 100,200-210 of gw`.
-fn in_words((gateway, vids): (&Name, &VlanSet)) -> String {
-    let noun = if vids.len() == 1 { "VLAN" } else { "VLANs" };
-    format!("{noun} {vids} of {gateway}")
+fn in_words(vlans: &Vlans) -> String {
+    let of_gateway = |(gateway, vids): (&Name, &VlanSet)| {
+        let noun = if vids.len() == 1 { "VLAN" } else { "VLANs" };
+        format!("{noun} {vids} of {gateway}")
+    };
+    vlans.iter().map(of_gateway).collect::<Vec<_>>().join(" and ")
 }
 
 /// The linked VLANs that the rights in force give to a member.
