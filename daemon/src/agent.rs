@@ -337,6 +337,9 @@ impl Agent {
         };
         let overview = self.cluster.leases().map(cluster::leases::Leases::overview);
         let pulse_gap_max = overview.as_ref().map(|overview| overview.held_up_max);
+        // Pulses go another way than reports. And who takes no part in the cluster misses everybody.
+        let may_miss_guards = self.cluster.trouble().is_none()
+            && overview.as_ref().is_none_or(|overview| overview.lease.is_none());
         let members = overview.map(|overview| overview.view.clone()).unwrap_or_default();
         let is_missed = |name: &Name| {
             let member = state.members.by_name(name).and_then(|member| members.get(&member.id));
@@ -366,7 +369,7 @@ impl Agent {
             drained: drained(&state, now),
             weak: found.weak,
             waiting: found.waiting,
-            lost_guards: found.lost_guards,
+            lost_guards: if may_miss_guards { found.lost_guards } else { Vec::new() },
             trial: state.trial.map(|trial| (trial.revision, left(trial.deadline.0))),
         };
         self.shared.observed.lock().cluster = view;

@@ -318,7 +318,7 @@ def _leaderless(report, pair):
     pair.management.hold_tcp(True)
     report.check("no member reaches another by TCP: there is no leader",
                  other.wait_reason("NO_LEADER", seconds=30), other.reasons())
-    report.check(f"{forwards} forwards on", pair.forwarder() == forwards)
+    report.check(f"{forwards} forwards on", pair.forwarder() == forwards, pair.gateways[forwards].log(10))
     judge(report, f"{forwards} is killed while there is no leader", play(pair, cause))
     report.check("there was none until it was replaced", len(leaders) == 2 and not any(leaders), leaders)
 
