@@ -19,15 +19,15 @@ mod obedient;
 mod others;
 mod passing;
 mod takeover;
+mod unusable;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bridge_model::compile::{HostView, Leases, Link, Scope};
+use bridge_model::compile::{HostView, Leases, Scope};
 use bridge_model::handover::FrameDigest;
-use bridge_model::reason::DropReason;
 use bridge_model::replicated::{NodeId, WallTime};
 use bridge_model::right::{self, GateId, Readiness, Rights, Succession, Timing};
 use bridge_model::topology::{RedundancyMode, Topology, TrunkPort, VlanSet};
@@ -42,6 +42,7 @@ use crate::convergence::Takeover;
 use crate::shared::Shared;
 use obedient::Obedient;
 use passing::Passing;
+use unusable::unusable;
 
 /// When nobody guards any more, this host waits for so long before it forwards without a lease: until then
 /// others may have one of an older epoch.
@@ -270,7 +271,8 @@ impl Keeper {
     }
 
     /// What the site is to be compiled with. What is open now is forwarded, and what was forwarded in the
-    /// same epoch stays compiled when its lease lapses: it may be back at once.
+    /// same epoch stays compiled when its lease lapses: it may be back at once. Not when it is lost for good: then this
+    /// host's own guests have to get to the fabric by the backup.
     pub fn leases(&self, running: Option<&Leases>) -> Option<Leases> {
         if let Some(first) = self.first_leases(running) {
             return Some(first);
@@ -293,16 +295,17 @@ impl Keeper {
         let stranded = state.stranded.iter().filter_map(lost).collect();
         let passing = self.passing(&mut state, running);
         let openings = state.openings.clone();
+        let has_fallen = state.member(&self.host).is_some_and(|me| state.replaced.contains(&me));
         // The lease thread must not wait for what follows.
         drop(state);
         let (epoch, now) = (rights.epoch(), rte_rs::ticks());
         let mut vids = open(&rights, |id, gate| {
             open_until(&openings, epoch, id, self.claim(&rights, &hosts, gate)) > now
         });
-        if let Some(was) = running.filter(|running| running.rights.epoch() == epoch) {
+        if let Some(was) = running.filter(|was| was.rights.epoch() == epoch && !has_fallen) {
             add(&mut vids, &was.open);
         }
-        if vids.is_empty() {
+        if vids.is_empty() && !has_fallen {
             // What this host forwarded before and is about to again needs no second set of tables: until it may, the
             // cells are shut.
             let is_here = |member: NodeId| hosts.get(&member) == Some(&self.host);
@@ -457,28 +460,6 @@ pub fn keep(vids: &mut Vids, those: &Vids) {
         *vids = those.get(gateway).map(|those| those.intersection(vids)).unwrap_or_default();
         !vids.is_empty()
     });
-}
-
-/// Gateway bridges that no trunk of this host leads to now, for want of carrier there or of any way to the
-/// other hosts, or because its guard has shut it. Where a loop was cut another host would only close it again.
-fn unusable(topology: &Topology, view: &HostView) -> BTreeSet<Name> {
-    let is_up = |id: InterfaceId| view.interface(id).is_some_and(|one| one.link == Link::Up);
-    let host = topology.hosts.get(&view.host);
-    let mut ways = host.into_iter().flat_map(|host| &host.underlay).peekable();
-    let is_alone = ways.peek().is_some()
-        && !ways.any(|link| view.interface_id(&link.interface).is_some_and(is_up));
-    let mut usable: BTreeMap<&Name, bool> = BTreeMap::new();
-    for (interface, trunk) in local_trunks(topology, view) {
-        let lag = topology.lag_of_trunk(trunk);
-        let is_aggregated = lag.is_none_or(|lag| view.lags_up.contains(&lag.name));
-        let shut = view.shut.get(&trunk.name).and_then(|shut| shut.port);
-        *usable.entry(&trunk.gateway_bridge).or_default() |= trunk.admin.is_up()
-            && is_up(interface)
-            && is_aggregated
-            && !is_alone
-            && shut != Some(DropReason::GuardShut);
-    }
-    usable.into_iter().filter(|(_, usable)| !usable).map(|(name, _)| name.clone()).collect()
 }
 
 fn duration(ticks: u64, per_second: u64) -> Duration {

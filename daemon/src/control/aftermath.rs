@@ -1,11 +1,14 @@
 //! After this host has begun to forward VLANs (redundancy rules 6 and 7): tells the fabric that the stations of the overlay
 //! are behind its trunks now, and again for those that nothing has come for; tells foreign endpoints the same of the stations
 //! of the fabric; then notes with the takeover how that went, and how many frames came twice.
+//!
+//! After it has lost VLANs: tells the fabric of its own guests, by the hosts that may have taken over. Those cannot, since they
+//! have forgotten what was behind a host that fell.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bridge_model::compile::{Domain, Place};
+use bridge_model::compile::{Domain, Location, Place};
 use bridge_model::handover::Side;
 use bridge_model::topology::{VlanLink, VlanSet};
 use bridge_model::types::{Fid, MacAddr, MemberId, Name};
@@ -32,11 +35,18 @@ const AHEAD: Duration = Duration::from_secs(1);
 #[derive(Debug, Default)]
 pub(super) struct Watch {
     opened: Vids,
+    lost: Vids,
     /// Stations that were announced, by domain.
     announced: BTreeMap<Fid, BTreeSet<u64>>,
-    /// How many rounds there have been since VLANs last opened.
+    /// How many rounds there have been since VLANs last moved.
     rounds: usize,
     due: Duration,
+}
+
+impl Watch {
+    fn has_moved(&self) -> bool {
+        !self.opened.is_empty() || !self.lost.is_empty()
+    }
 }
 
 impl Control {
@@ -44,23 +54,25 @@ impl Control {
     pub(super) fn begin_watch(&mut self, now: Duration) -> &mut Watch {
         self.live.aftermath().begin(ticks(SAME_FRAME, self.ticks_per_second));
         let watch = self.aftermath.get_or_insert_default();
-        if watch.opened.is_empty() {
+        if !watch.has_moved() {
             watch.due = now + AHEAD;
         }
         watch
     }
 
-    /// The tables that were just published forward these VIDs, and those before did not.
-    pub(super) fn watch_opened(&mut self, now: Duration, opened: &Vids) {
+    /// The tables that were just published forward VIDs that those before did not, or this host has fallen and lost some.
+    pub(super) fn watch_moved(&mut self, now: Duration, opened: &Vids, lost: &Vids) {
         let watch = self.begin_watch(now);
         add(&mut watch.opened, opened);
+        add(&mut watch.lost, lost);
         (watch.rounds, watch.due) = (0, now);
     }
 
     pub(super) fn follow_aftermath(&mut self, now: Duration) {
         let Some(mut watch) = self.aftermath.take_if(|watch| now >= watch.due) else { return };
-        if let Some(wait) = WAITS.get(watch.rounds).filter(|_| !watch.opened.is_empty()) {
-            let frames = u32::try_from(self.announce(&mut watch)).unwrap_or(u32::MAX);
+        if let Some(wait) = WAITS.get(watch.rounds).filter(|_| watch.has_moved()) {
+            let frames = self.announce(&mut watch) + self.announce_guests(&watch.lost);
+            let frames = u32::try_from(frames).unwrap_or(u32::MAX);
             (watch.rounds, watch.due) = (watch.rounds + 1, now + *wait + PACE * frames);
         } else if self.quiesced {
             // Not before: a takeover is noted when all workers forward.
@@ -111,6 +123,29 @@ impl Control {
         count
     }
 
+    /// One round for the stations on access ports here, and of how many frames.
+    fn announce_guests(&self, lost: &Vids) -> usize {
+        let site = self.shared.site();
+        let heirs = heirs(&site, lost);
+        if heirs.is_empty() {
+            return 0;
+        }
+        let is_guest = |entry: &EntryView| {
+            let is_access = |at: Location| site.topology.access_ports.contains_key(&at.port);
+            heirs.contains_key(&entry.fid)
+                && site.numbering.locate(entry.fid, entry.member).is_some_and(is_access)
+        };
+        let guests = hottest(self.shared.learning.lock().learner.entries().filter(is_guest));
+        let mut frames = Vec::new();
+        for EntryView { fid, mac, .. } in guests {
+            let frame = rarp::announcement(MacAddr::from_u64(mac));
+            frames.extend(heirs.get(&fid).into_iter().flatten().map(|to| (fid, *to, frame)));
+        }
+        let count = frames.len();
+        self.protocol.announce(frames);
+        count
+    }
+
     fn end_watch(&self, watch: &Watch) {
         let (site, aftermath) = (self.shared.site(), self.live.aftermath());
         self.shared.observed.lock().convergence.conclude(|gateway, vids| {
@@ -153,6 +188,22 @@ fn listeners(site: &SiteView, opened: &Vids) -> BTreeMap<Fid, Listeners> {
         let listeners = all.entry(fid).or_default();
         listeners.trunks.extend(trunks.filter_map(|trunk| member(&trunk)));
         listeners.foreign = foreign.iter().filter_map(member).collect();
+    }
+    all
+}
+
+/// By domain, the other hosts that have a trunk for what this one has lost.
+fn heirs(site: &SiteView, lost: &Vids) -> BTreeMap<Fid, BTreeSet<MemberId>> {
+    let mut all: BTreeMap<Fid, BTreeSet<MemberId>> = BTreeMap::new();
+    for (gateway, vids) in lost {
+        let trunks = site.topology.trunks.values().filter(|one| one.gateway_bridge == *gateway);
+        let hosts = trunks.flat_map(|trunk| site.topology.links_of_trunk(trunk));
+        let hosts: Vec<Place> = hosts.map(|link| Place::Peer(Name::of_peer(&link.host))).collect();
+        for (link, fid) in links(site, (gateway, vids)) {
+            let domain = Domain::Bridge(link.bridge.clone());
+            let members = hosts.iter().filter_map(|host| site.numbering.member_of(&domain, host));
+            all.entry(fid).or_default().extend(members);
+        }
     }
     all
 }

@@ -65,6 +65,9 @@ impl Control {
         {
             tracing::error!(%error, "a restart will not know at once whether this host needs leases");
         }
+        let fallen = leases.as_ref().filter(|leases| leases.fallen.contains(&self.view.host));
+        let lost =
+            fallen.map(|now| opened(Some(now), self.view.leases.as_ref())).unwrap_or_default();
         let opened = opened(self.view.leases.as_ref(), leases.as_ref());
         if let Some(leases) = &leases {
             let vids: usize = leases.open.values().map(VlanSet::len).sum();
@@ -73,8 +76,8 @@ impl Control {
         }
         (self.view.leases, self.view.passed_over) = (leases, passed_over);
         self.republish(&void);
-        if !opened.is_empty() {
-            self.watch_opened(now, &opened);
+        if !opened.is_empty() || !lost.is_empty() {
+            self.watch_moved(now, &opened, &lost);
         }
     }
 

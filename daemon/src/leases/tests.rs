@@ -210,3 +210,23 @@ fn of_vlans_that_were_opened_those_are_left_out_that_another_host_has_got_since(
 
     assert_eq!(opened, vids(&[("a", &[20])]));
 }
+
+#[test]
+fn a_trunk_whose_interface_is_not_there_is_as_bad_as_one_without_carrier() {
+    let site = testing::shared(SITE, &["another"]).site();
+
+    assert_eq!(unusable(&site.topology, &site.view), BTreeSet::from(["gw".parse().unwrap()]));
+}
+
+#[test]
+fn a_host_that_has_lost_its_lease_for_good_leaves_its_vlans_to_the_backup() {
+    let shared = testing::shared(SITE, &["p0"]);
+    let (keeper, ..) = leased(&shared);
+    let running = keeper.leases(None).unwrap();
+    keeper.state.lock().openings.clear();
+    assert_eq!(open(&keeper.leases(Some(&running)).unwrap()), [10]);
+
+    keeper.state.lock().replaced.insert(HERE);
+
+    assert!(open(&keeper.leases(Some(&running)).unwrap()).is_empty());
+}

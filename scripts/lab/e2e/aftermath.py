@@ -10,13 +10,14 @@ from ..netns import run as execute, wait_until
 from .pair import COMPUTE, GATEWAYS, VID
 
 _RARP = 0x8035
-SILENT, UNWANTED, DOUBLED, ON_SEGMENT = range(200, 204)  # stations
+SILENT, UNWANTED, DOUBLED, ON_SEGMENT, GUEST, SERVER = range(200, 206)  # stations
 
 
 def run(report, pair):
     """It ends the streams: these stations are silent."""
     _missed(report, pair)
     _foreign(report, pair)
+    _guest(report, pair)
 
 
 def _missed(report, pair):
@@ -89,3 +90,30 @@ def _foreign(report, pair):
         report.check("and that one and the compute host still know the station",
                      all(station in host.cli("fdb", "show").stdout for host in (heir, pair.gateways[COMPUTE])))
         undo()
+
+
+def _guest(report, pair):
+    """A gateway that is cut off from the cluster has its tunnels and its guests still, and its trunk's link is up."""
+    wait_until(pair.is_redundant, 30, 0.1)
+    name = pair.holder()
+    with contextlib.ExitStack() as stack:
+        guest, server = (stack.enter_context(contextlib.closing(Port(pair.stations, device)))
+                         for device in (name, "server"))
+
+        def passes(number, sender, receiver, frame):
+            def arrives():
+                sender.send(frame)
+                return receiver.recorder.wait(lambda seen: (numbered.read(seen.raw) or ())[1:] == number, 0.05)
+            return wait_until(arrives, 5)
+
+        def asked(number):
+            return passes((SERVER, number), server, guest, numbered.frame(SERVER, number, VID, GUEST))
+
+        def answers(number):
+            return passes((GUEST, number), guest, server, numbered.frame(GUEST, number, None, SERVER))
+        before = asked(0) and answers(0)
+        heal = pair.cut(name)
+        pair.gateways[name].wait_reason("LEASE_LOST")
+        report.check(f"{name} is cut off from the cluster: the segment reaches its silent guest", before and asked(1))
+        report.check("and the guest the segment", answers(1))
+        heal()

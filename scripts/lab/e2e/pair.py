@@ -163,6 +163,16 @@ class Pair:
         """No gateway knows of a single failure that would stop the VLAN."""
         return not any(reason == "SINGLE_FAILURE" for name in GATEWAYS for reason, _ in self.gateways[name].reasons())
 
+    def holder(self):
+        """The gateway that says that it forwards; None if there is not just one."""
+        found = []
+
+        def one():
+            found[:] = [name for name in GATEWAYS if self.gateways[name].daemon.poll() is None
+                        and any(port.get("forwardingVids") for port in self.gateways[name].json("ports")["ports"])]
+            return len(found) == 1
+        return found[0] if wait_until(one, 10, 0.05) else None
+
     def foreign_endpoint(self):
         """The kernel's VXLAN device as one more end of the bridge; it floods to nobody."""
         leg = self.fabric.kernel_host("k-4", 4, capture=False)

@@ -4,7 +4,6 @@ whichever of them the tree uses, and the other takes over. Frames between the sw
 
 import functools
 
-from ..netns import wait_until
 from ..numbered import speak
 from ..tally import Place, Tally, Way
 from .pair import COMPUTE, DOWN, DOWN_ONE, GATEWAYS, UP, UP_ONE, VID, Pair
@@ -53,16 +52,6 @@ class Joined(Pair):
             ACROSS: Way((self.stations, "server"), VID, "behind", everywhere)},
             {"near": near, "behind": behind, **guests})
 
-    def forwarder(self, seconds=10.0):
-        """The gateway that joins overlay and ring."""
-        found = []
-
-        def one():
-            found[:] = [name for name in GATEWAYS if self.gateways[name].daemon.poll() is None
-                        and any(port.get("forwardingVids") for port in self.gateways[name].json("ports")["ports"])]
-            return len(found) == 1
-        return found[0] if wait_until(one, seconds, 0.05) else None
-
 
 def run(report):
     report.title("A ring of two RSTP switches with an overlay behind its gateways")
@@ -75,21 +64,21 @@ def _joined(report, joined):
     joined.form()
     report.check("the tree finds the loops by gateways that join it later", tree.wait_alternates(2), tree.states())
     joined.watch()
-    report.check("frames pass, and one gateway joins overlay and ring", joined.settle() and joined.forwarder())
+    report.check("frames pass, and one gateway joins overlay and ring", joined.settle() and joined.holder())
     fails(report, joined.streams, "the direct cable is cut", CUT_MS, tree.cut)
     report.check("the streams are steady again", joined.settle())
 
-    name, ways = joined.forwarder(), tree.ways()
+    name, ways = joined.holder(), tree.ways()
     fault = play(joined, lambda: joined.cut(name))
     _judge(report, f"{name}, which joins them, is cut off from the cluster", fault)
     across = [part[ACROSS] for part in (fault.during, fault.after)]
     report.check("between the switches nothing is lost by it", not sum(way.lost for way in across), fault)
     report.check("and the tree is as it was", tree.ways() == ways, tree.states())
 
-    name = joined.forwarder()
+    name = joined.holder()
     _judge(report, f"{name}, which joins them, is drained", play(joined, lambda: joined.drain(name)))
 
-    name = joined.forwarder()
+    name = joined.holder()
     _judge(report, f"{name}, which joins them, is killed", play(joined, lambda: joined.kill(name)))
     joined.streams.stop()
 

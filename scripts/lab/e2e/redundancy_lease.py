@@ -10,6 +10,7 @@ many milliseconds of a stream at p99, and planned moves nothing.
 """
 
 import dataclasses
+import json
 import math
 import os
 import random
@@ -72,6 +73,7 @@ def _told(report, pair):
     for plug in plugs:
         plug()
     report.check("and no longer when they are back", far.wait_reason("VLANS_WAITING", there=False), far.reasons())
+    _without_interface(report, pair)
     wait_until(pair.is_redundant, 30, 0.1)
     lead(pair, GATEWAYS[0])
     pair.kill(WITNESS)
@@ -91,6 +93,20 @@ def _told(report, pair):
     for host in (first, far):
         report.check(f"a gateway dies, and then the witness: {host.name} says that there is no lease",
                      host.wait_reason("LEASE_LOST"), host.reasons())
+
+
+def _without_interface(report, pair):
+    """A slip of the pen in the trunk of the gateway that forwards."""
+    wait_until(pair.is_redundant, 30, 0.1)
+    name = pair.holder()
+    other = pair.gateways[next(one for one in GATEWAYS if one != name)]
+    trunk = next(trunk for trunk in pair.physical()["trunks"] if trunk["host"] == name)
+    other.apply(json.dumps({"trunks": [trunk | {"interface": "trnuk"}]}))
+    report.check(f"the trunk of {name} names no interface: {other.name} forwards, and says that it alone can",
+                 other.wait_reason("SINGLE_FAILURE") and pair.holder() == other.name, other.reasons())
+    refused = other.cli("drain", other.name, check=False)
+    report.check("and is not drained", refused.returncode != 0, refused.stdout)
+    other.apply(json.dumps({"trunks": [trunk]}))
 
 
 def _control(report, pair):
