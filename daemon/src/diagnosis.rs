@@ -4,7 +4,7 @@ mod cluster;
 mod lags;
 mod overlay;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bridge_model::compile::Note;
@@ -36,11 +36,15 @@ pub fn conditions(shared: &Shared, now: Duration) -> Vec<Condition> {
     let mut list = Vec::new();
     workers(shared, &site, now, &mut list);
     file(shared, &observed, &mut list);
-    cluster::conditions(&observed, &mut list);
+    // A member that neither the cluster nor a tunnel reaches is one matter and not three, and no error of this host.
+    let silent = observed.cluster.silent.iter();
+    let dead: BTreeSet<&Name> =
+        silent.filter(|name| site.view.peers_down.contains(*name)).collect();
+    cluster::conditions(&observed, &dead, &mut list);
     interfaces(shared, &observed, &mut list);
     ports(shared, &site, &observed, &mut list);
     notes(&site, &mut list);
-    overlay::conditions(shared, &site, now, &mut list);
+    overlay::conditions(shared, (&site, &dead), now, &mut list);
     lags::conditions(shared, &site, &mut list);
     drops(&site, &observed, &mut list);
     bpdus_on_access(&site, &observed, now, &mut list);
@@ -49,7 +53,6 @@ pub fn conditions(shared: &Shared, now: Duration) -> Vec<Condition> {
     overload(&observed, &mut list);
     drop(observed);
     mac_table(shared, &mut list);
-    cluster::fold_dead_members(&mut list);
     sort(&mut list);
     list
 }

@@ -163,7 +163,7 @@ pub enum Note {
     },
     /// There is no way to a peer.
     #[error(
-        "{peer}: no underlay link with carrier and no route leads to {remote}; add a route to \
+        "{peer}: no underlay link with carrier and no route leads to {remote}; bring one up, add a route to \
          hosts/{host}, or an address of that network to a link of its `underlay`"
     )]
     NoRoute {

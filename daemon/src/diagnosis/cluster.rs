@@ -17,8 +17,8 @@ pub(super) fn has_lost_lease(view: &ClusterView) -> bool {
     view.unleased.is_some_and(|age| age >= ELECTION) || !view.lost_guards.is_empty()
 }
 
-/// The conditions of the cluster as this host sees it.
-pub(super) fn conditions(observed: &Observed, list: &mut Vec<Condition>) {
+/// The conditions of the cluster as this host sees it. No tunnel reaches the `dead`, either.
+pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut Vec<Condition>) {
     let view = &observed.cluster;
     let election = |age: &Duration| *age >= ELECTION;
     // Whoever cannot take part in the cluster knows nothing of a leader.
@@ -61,7 +61,8 @@ pub(super) fn conditions(observed: &Observed, list: &mut Vec<Condition>) {
         );
     }
     for member in &view.silent {
-        add(Reason::MemberSilent, &format!("members/{member}"), "it is not heard".to_owned());
+        let tunnel = if dead.contains(member) { ", and the tunnel to it is down" } else { "" };
+        add(Reason::MemberSilent, &format!("members/{member}"), format!("it is not heard{tunnel}"));
     }
     if let Some(why) = &observed.unserved {
         add(Reason::ApiUnserved, HOST, why.clone());
@@ -82,21 +83,6 @@ fn lease_lost(view: &ClusterView) -> String {
         "most guards are missing ({}): no gateway has a lease, unless it is this host that is cut off",
         guards.join(", ")
     )
-}
-
-/// A member that neither the cluster nor a tunnel reaches is one matter and not two, and no error of this host.
-pub(super) fn fold_dead_members(list: &mut Vec<Condition>) {
-    let mut tunnels = BTreeSet::new();
-    let down = list.iter().filter(|one| one.reason == Reason::TunnelDown);
-    let down: BTreeSet<String> = down.map(|one| one.object.clone()).collect();
-    for silent in list.iter_mut().filter(|one| one.reason == Reason::MemberSilent) {
-        let host = silent.object.replacen("members/", "hosts/", 1);
-        if down.contains(&host) {
-            silent.message.push_str(", and the tunnel to it is down");
-            tunnels.insert(host);
-        }
-    }
-    list.retain(|one| one.reason != Reason::TunnelDown || !tunnels.contains(&one.object));
 }
 
 /// A time in its largest unit.
@@ -120,7 +106,7 @@ mod tests {
 
     fn reasons(observed: &Observed) -> Vec<(&'static str, String)> {
         let mut list = Vec::new();
-        conditions(observed, &mut list);
+        conditions(observed, &BTreeSet::new(), &mut list);
         list.into_iter().map(|found| (found.reason.word(), found.object)).collect()
     }
 
@@ -185,22 +171,6 @@ mod tests {
         observed.cluster.lost_guards = ["gw-b", "w-1"].map(|name| name.parse().unwrap()).into();
         assert_eq!(reasons(&observed), [("LEASE_LOST", "host".to_owned())]);
         assert!(lease_lost(&observed.cluster).contains("(gw-b, w-1)"));
-    }
-
-    #[test]
-    fn the_tunnel_to_a_dead_member_is_no_error_of_this_host() {
-        let mut list = vec![
-            Condition::new(Reason::TunnelDown, "hosts/dead", ""),
-            Condition::new(Reason::TunnelDown, "hosts/alive", ""),
-            Condition::new(Reason::MemberSilent, "members/dead", "silent"),
-            Condition::new(Reason::MemberSilent, "members/mute", "silent"),
-        ];
-
-        fold_dead_members(&mut list);
-
-        let left: Vec<_> = list.iter().map(|one| (&*one.object, &*one.message)).collect();
-        let dead = ("members/dead", "silent, and the tunnel to it is down");
-        assert_eq!(left, [("hosts/alive", ""), dead, ("members/mute", "silent")]);
     }
 
     #[test]

@@ -1,6 +1,6 @@
 //! What can be wrong with tunnels and the underlay.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -18,17 +18,17 @@ use crate::shared::{Shared, SiteView};
 /// A neighbour that is asked for the first time has this long to answer before it is reported.
 const FIRST_ANSWER: Duration = Duration::from_secs(3);
 
-/// Every condition of the overlay.
+/// Every condition of the overlay, but that `dead` hosts do not answer.
 pub(super) fn conditions(
     shared: &Shared,
-    site: &SiteView,
+    (site, dead): (&SiteView, &BTreeSet<&Name>),
     now: Duration,
     list: &mut Vec<Condition>,
 ) {
     let seen = shared.protocols.get();
     links(shared, site, list);
-    down(site, &seen, list);
-    unresolved(site, &seen, now, list);
+    down((site, dead), &seen, list);
+    unresolved((site, dead), &seen, now, list);
     conflicts(&seen, list);
     path_mtus(site, list);
 }
@@ -53,9 +53,13 @@ fn links(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>) {
     }
 }
 
-fn down(site: &SiteView, seen: &ProtocolView, list: &mut Vec<Condition>) {
+fn down(
+    (site, dead): (&SiteView, &BTreeSet<&Name>),
+    seen: &ProtocolView,
+    list: &mut Vec<Condition>,
+) {
     for peer in &site.tables.underlay.peers {
-        if !site.view.peers_down.contains(&peer.name) {
+        if !site.view.peers_down.contains(&peer.name) || dead.contains(&peer.name) {
             continue;
         }
         let session = seen.peer(&peer.name).and_then(|seen| seen.bfd.as_ref());
@@ -76,11 +80,18 @@ fn is_silent(neighbor: &NeighborView, now: Duration) -> bool {
 }
 
 /// Next hops that do not answer, each with how many peers use it.
-fn unresolved(site: &SiteView, seen: &ProtocolView, now: Duration, list: &mut Vec<Condition>) {
+fn unresolved(
+    (site, dead): (&SiteView, &BTreeSet<&Name>),
+    seen: &ProtocolView,
+    now: Duration,
+    list: &mut Vec<Condition>,
+) {
     let mut used: BTreeMap<&PathTable, (usize, usize)> = BTreeMap::new();
     for peer in &site.tables.underlay.peers {
         let is_cut_off = !peer.paths.iter().any(|path| peers::is_resolved(seen, path));
-        for path in &peer.paths {
+        let is_the_dead =
+            |path: &PathTable| path.next_hop == peer.remote && dead.contains(&peer.name);
+        for path in peer.paths.iter().filter(|path| !is_the_dead(path)) {
             let (users, cut_off) = used.entry(path).or_default();
             *users += 1;
             *cut_off += usize::from(is_cut_off);

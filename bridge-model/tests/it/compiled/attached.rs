@@ -152,7 +152,7 @@ fn c8_notes_tell_of_what_keeps_hosts_apart() {
     let no_route = with("to: 0.0.0.0/0", "to: 203.0.113.0/24");
     assert_eq!(
         of(&no_route, &here()),
-        "hosts/b: no underlay link with carrier and no route leads to 198.51.100.3; add a route to \
+        "hosts/b: no underlay link with carrier and no route leads to 198.51.100.3; bring one up, add a route to \
          hosts/h, or an address of that network to a link of its `underlay`"
     );
     assert_eq!(of(SITE, &down("up0")).lines().count(), 3);

@@ -115,7 +115,7 @@ impl View<'_> {
         let by_log = self.status.last_heard.get(&member.id).copied();
         let last_heard = [by_log, heard.map(|heard| heard.age)].into_iter().flatten().min();
         let reported = heard.map(|heard| heard.report.programmed.0);
-        let own = Some(self.applied.0).filter(|_| member.role != MemberRole::Witness);
+        let programmed = if is_self { Some(self.applied.0) } else { reported };
         let version = heard.map(|heard| heard.report.version.clone()).unwrap_or_default();
         let leads = self.status.leader == Some(self.status.node);
         let reachable = is_self || last_heard.is_some_and(|age| age < SILENCE);
@@ -133,7 +133,7 @@ impl View<'_> {
                 None => Some(self.status.last_index).filter(|_| leads && is_self),
             },
             last_heard: last_heard.filter(|_| !is_self).map(wire::duration),
-            programmed_revision: if is_self { own } else { reported },
+            programmed_revision: programmed.filter(|_| member.role != MemberRole::Witness),
             version: if is_self { self.backend.options().version.clone() } else { version },
             announced_macs: self.backend.announced(member.id),
             reachable,

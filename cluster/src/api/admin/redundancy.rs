@@ -34,7 +34,7 @@ pub(super) async fn drain(
     let member = member(backend, &state, &request.name)?;
     if member.role == MemberRole::Witness {
         let why = format!(
-            "{} is a witness, which forwards nothing: stop it when you like, one at a time",
+            "{} is a witness, which forwards nothing: stop it while `sluice cluster status` says that a member may fail",
             member.name
         );
         return Err(Failure::new(ErrorReason::FieldInvalid, why).with("member", &member.name));

@@ -43,7 +43,7 @@ fn show(shared: &Shared, neighbors: Vec<NeighborView>) {
 #[track_caller]
 fn found(shared: &Shared) -> Vec<Condition> {
     let mut list = Vec::new();
-    conditions(shared, &shared.site(), NOW, &mut list);
+    conditions(shared, (&shared.site(), &BTreeSet::new()), NOW, &mut list);
     list
 }
 
@@ -113,6 +113,27 @@ fn a_peer_that_is_down_says_why() {
     assert_eq!(words(&shared)[0], "TUNNEL_DOWN hosts/gw-b");
     let message = &conditions[0].message;
     assert_eq!(message, "BFD with 192.0.2.2: nothing was heard for the detection time");
+}
+
+#[test]
+fn a_dead_member_is_no_error_of_this_host() {
+    let shared = shared();
+    let peer: Name = "gw-b".parse().unwrap();
+    let mut site = SiteView::clone(&shared.site());
+    site.view.peers_down.insert(peer.clone());
+    shared.set_site(Arc::new(site));
+    show(&shared, vec![neighbor(NeighborState::Failed, 0)]);
+    let of_peer = || {
+        let all = crate::diagnosis::conditions(&shared, NOW).into_iter();
+        let all =
+            all.filter(|one| one.object.ends_with("gw-b") || one.object.ends_with("192.0.2.2"));
+        all.map(|one| one.reason.word()).collect::<Vec<_>>()
+    };
+    assert_eq!(of_peer(), ["TUNNEL_DOWN", "NEIGHBOR_UNRESOLVED"]);
+
+    shared.observed.lock().cluster.silent = vec![peer];
+
+    assert_eq!(of_peer(), ["MEMBER_SILENT"]);
 }
 
 #[test]
