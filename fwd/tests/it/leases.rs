@@ -179,7 +179,7 @@ fn l2_a_worker_that_slept_until_the_lease_was_over_passes_nothing_on_that_it_too
 
 #[test]
 fn l2_a_worker_that_was_held_up_loses_nothing_if_all_leases_went_on() {
-    for (first_end, sent) in [(NOW + 100, 4), (NOW + 25, 3), (NOW + 5, 1)] {
+    for (first_end, sent) in [(NOW + 100, 4), (NOW + 15, 2), (NOW + 5, 1)] {
         let mut bench = bench();
         bench.io.ticks_per_frame = 10;
         bench.learner.live().set_lease(SHARED, NOW + 5);

@@ -80,7 +80,8 @@ fn redirected(site: &str, isa: Isa) -> Vec<(usize, u8, u64)> {
             let is_redirected = outcome.copies().iter().any(|copy| copy.interface == UP);
             assert_eq!(steps.contains(&Step::Redirected), is_redirected, "{steps:?}");
             let is_elsewhere = |step: &Step| matches!(step, Step::SourceElsewhere { .. });
-            let was_redirected = peer < 2 && Mark(mark) == Mark::REDIRECTED;
+            let is_taken = steps.iter().any(|step| matches!(step, Step::Classified { .. }));
+            let was_redirected = is_taken && peer < 2 && Mark(mark) == Mark::REDIRECTED;
             assert_eq!(steps.iter().any(is_elsewhere), was_redirected, "{mark} {steps:?}");
             if is_redirected {
                 redirected.push((peer, mark, to - STATION));
