@@ -31,7 +31,7 @@ use bridge_model::handover::FrameDigest;
 use bridge_model::replicated::{NodeId, WallTime};
 use bridge_model::right::{self, GateId, Readiness, Rights, Succession, Timing};
 use bridge_model::topology::{RedundancyMode, Topology, TrunkPort, VlanSet};
-use bridge_model::types::{Epoch, InterfaceId, Name};
+use bridge_model::types::{Epoch, InterfaceId, Name, VlanId};
 use cluster::inbox::Inbox;
 use cluster::leases::{Leases as Thread, Order};
 use fwd::Live;
@@ -225,8 +225,16 @@ impl Keeper {
         let gates = leases.rights.gates();
         let claim = |gate: &right::Gate| self.claim(&leases.rights, &leases.hosts, gate);
         let is_alone = |gate: &right::Gate| matches!(claim(gate), Claim::Alone | Claim::Always);
+        // What is nobody's now, as after a drain by force, may be anybody's by then.
+        let is_vacant = |(_, trunk): (InterfaceId, &TrunkPort)| {
+            let table = leases.rights.term().segments.get(&trunk.gateway_bridge);
+            table.filter(|_| trunk.admin.is_up()).is_some_and(|table| {
+                VlanId::all().any(|vid| trunk.allows(vid) && table.line(vid).is_none())
+            })
+        };
+        let mut trunks = local_trunks(topology, view).peekable();
         let is_replaceable =
-            local_trunks(topology, view).next().is_some() && !gates.iter().all(is_alone);
+            trunks.peek().is_some() && (!gates.iter().all(is_alone) || trunks.any(is_vacant));
         if is_replaceable {
             self.is_irreplaceable.store(false, Ordering::Relaxed);
         }

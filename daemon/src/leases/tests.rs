@@ -1,5 +1,4 @@
 use bridge_model::right::{GuardSet, Line, Table, Term};
-use bridge_model::types::VlanId;
 
 use super::*;
 use crate::testing;
@@ -229,4 +228,20 @@ fn a_host_that_has_lost_its_lease_for_good_leaves_its_vlans_to_the_backup() {
     keeper.state.lock().replaced.insert(HERE);
 
     assert!(open(&keeper.leases(Some(&running)).unwrap()).is_empty());
+}
+
+#[test]
+fn only_a_host_that_has_all_its_vids_alone_may_start_by_the_site_file() {
+    let shared = testing::shared(SITE, &["p0"]);
+    let site = shared.site();
+    for (own, is_replaceable) in [(4094, false), (4093, true), (0, true)] {
+        let lines = VlanId::all().take(own).map(|vid| (vid, Line::alone(HERE)));
+        let segments = BTreeMap::from([("gw".parse().unwrap(), Table::new(lines).unwrap())]);
+        let term = Term { segments, ..rights(7, true).term().clone() };
+        let rights = Arc::new(Rights::new(term, None));
+        let leases = Leases { rights, hosts: hosts(), ..Leases::none() };
+        let keeper = Keeper::new(&shared, testing::TICKS_PER_SECOND, true);
+
+        assert_eq!(keeper.is_replaceable(&leases, &site.topology, &site.view), is_replaceable);
+    }
 }

@@ -175,8 +175,10 @@ def planned(report, pair):
                  refused.returncode != 0 and "nobody would forward VLAN" in refused.stderr, refused.stderr)
     forced = rest.said("drain", other, "--force")
     report.check("by force it is, and the answer names what has stopped", f"nobody forwards VLAN {VID}" in forced, forced)
-    rest.cli("undrain", other)
+    # It ends while the VLAN is nobody's, and must not forward by its site file when it starts.
     host.stop(30)
+    rest.cli("undrain", other)
+    pair.forwarder()
     host.restart(seconds=60)
     pair.settle()
     report.check(f"{name} is still drained after a restart", pair.forwarder() == other and
