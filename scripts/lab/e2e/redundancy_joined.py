@@ -2,16 +2,21 @@
 whichever of them the tree uses, and the other takes over. Frames between the switches pass by either all the time.
 """
 
+import dataclasses
 import functools
 
 from ..numbered import speak
-from ..tally import Place, Tally, Way
+from ..tally import PER_SECOND, Place, Tally, Way
 from .pair import COMPUTE, DOWN, DOWN_ONE, GATEWAYS, UP, UP_ONE, VID, Pair
-from .redundancy_lease import play
+from .redundancy_lease import extra, play
 from .redundancy_ring import ACROSS, CUT_MS, KILLED_MS, Tree, fails
 
 SILENT = 200  # a station that says one word and then listens
 UP_SILENT = "overlay to a silent station"
+# When a better way comes back, Open vSwitch forwards by its old and its new root port for some milliseconds. It does so
+# between plain cables as well: up to 5 frames of 1000 a second, in 6 of 30 tries. A loop of the gateways' making lasts
+# until the next hello.
+REROOTED = PER_SECOND // 50  # frames
 
 
 class Joined(Pair):
@@ -79,7 +84,11 @@ def _joined(report, joined):
     _judge(report, f"{name}, which joins them, is drained", play(joined, lambda: joined.drain(name)))
 
     name = joined.holder()
-    _judge(report, f"{name}, which joins them, is killed", play(joined, lambda: joined.kill(name)))
+    fault = play(joined, lambda: joined.kill(name))
+    _judge(report, f"{name}, which joins them, is killed", dataclasses.replace(fault, after={}))
+    twice = max(map(extra, fault.after.values()))
+    report.check(f"it starts again: {twice} frames twice while the switches change their ports, of {REROOTED}",
+                 twice <= REROOTED and fault.gap_ms <= KILLED_MS, fault)
     joined.streams.stop()
 
 

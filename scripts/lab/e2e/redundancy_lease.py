@@ -222,7 +222,7 @@ class Fault:
     @property
     def extra(self):
         """The most frames that any place has seen too often."""
-        return max(_extra(outcome) for part in (self.during, self.after) for outcome in part.values())
+        return max(extra(outcome) for part in (self.during, self.after) for outcome in part.values())
 
     @property
     def gap_ms(self):
@@ -242,7 +242,7 @@ class Fault:
         return "\n".join([self.trouble, *lines] if self.trouble else lines)
 
 
-def _extra(outcome):
+def extra(outcome):
     """The most frames that any place has seen too often."""
     return max([0, *outcome.doubled.values(), *outcome.returned.values()])
 
@@ -421,6 +421,6 @@ def _whole(report, streams, last):
     """Over the whole run, so that nothing hides between two faults."""
     outcomes = {way: streams.outcome(way, 0, last) for way in _WAYS}
     report.check("over the whole run: " + "; ".join(f"{way}: {outcome}" for way, outcome in outcomes.items()),
-                 not any(_extra(outcome) for outcome in outcomes.values()))
+                 not any(extra(outcome) for outcome in outcomes.values()))
     report.check("every copy had its tag, and the sniffers lost nothing",
                  not streams.mistagged and not streams.overruns, (streams.mistagged, streams.overruns))
