@@ -226,13 +226,17 @@ impl Keeper {
         let claim = |gate: &right::Gate| self.claim(&leases.rights, &leases.hosts, gate);
         let is_alone = |gate: &right::Gate| matches!(claim(gate), Claim::Alone | Claim::Always);
         // What is nobody's now, as after a drain by force, may be anybody's by then.
-        let is_vacant = |(_, trunk): (InterfaceId, &TrunkPort)| {
+        let is_vacant = |trunk: &TrunkPort| {
             let table = leases.rights.term().segments.get(&trunk.gateway_bridge);
             table.filter(|_| trunk.admin.is_up()).is_some_and(|table| {
                 VlanId::all().any(|vid| trunk.allows(vid) && table.line(vid).is_none())
             })
         };
-        let mut trunks = local_trunks(topology, view).peekable();
+        // By the site alone: an interface that is missing now may be there at the next start.
+        let is_here = |trunk: &&TrunkPort| {
+            topology.links_of_trunk(trunk).iter().any(|link| link.host == view.host)
+        };
+        let mut trunks = topology.trunks.values().filter(is_here).peekable();
         let is_replaceable =
             trunks.peek().is_some() && (!gates.iter().all(is_alone) || trunks.any(is_vacant));
         if is_replaceable {

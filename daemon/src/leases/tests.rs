@@ -245,3 +245,11 @@ fn only_a_host_that_has_all_its_vids_alone_may_start_by_the_site_file() {
         assert_eq!(keeper.is_replaceable(&leases, &site.topology, &site.view), is_replaceable);
     }
 }
+
+#[test]
+fn a_host_that_gets_the_interface_of_its_trunk_by_a_restart_starts_without_the_right_to_forward() {
+    let shared = testing::shared(SITE, &["another"]);
+    let (keeper, site) = (leased(&shared).0, shared.site());
+
+    assert!(keeper.is_replaceable(&keeper.leases(None).unwrap(), &site.topology, &site.view));
+}

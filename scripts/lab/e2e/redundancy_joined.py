@@ -14,8 +14,8 @@ from .redundancy_ring import ACROSS, CUT_MS, KILLED_MS, Tree, fails
 SILENT = 200  # a station that says one word and then listens
 UP_SILENT = "overlay to a silent station"
 # When a better way comes back, Open vSwitch forwards by its old and its new root port for some milliseconds. It does so
-# between plain cables as well: up to 5 frames of 1000 a second, in 6 of 30 tries. A loop of the gateways' making lasts
-# until the next hello.
+# between plain cables as well. A loop of the gateways' own that is as short passes here, too: `redundancy_lease`, which has
+# no tree, allows none at a start.
 REROOTED = PER_SECOND // 50  # frames
 
 
