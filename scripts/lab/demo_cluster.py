@@ -3,7 +3,7 @@
 import re
 import signal
 
-from .netns import run, wait_until
+from .netns import wait_until
 from .report import last_line
 from .stream import Stream
 from .topology import MACHINES, SERVERS, WEB, Watch
@@ -49,26 +49,33 @@ def _join(report, first, other):
 def macs(report, network):
     """A station that cn-3 has never heard of but from the cluster."""
     report.title("A MAC travels through the cluster")
-    owner, third = network.gateways["gw-a"], network.gateways["cn-3"]
-    for name in ("vm2", "vm4"):
-        network.ping("server1", name)
-    known = [gateway.wait_mac(_VM2[2], port, None) for gateway, port
-             in ((owner, "@cn-2"), (third, "@cn-2"))]
-    report.say("Everybody knows vm2. gw-a is made to forget server1, and then server1 sends to vm2: "
-               "a unicast that goes to cn-2 only.")
-    owner.cli("fdb", "del", _SERVER[2], "--bridge", "web", "--vid", "10", check=False)
-    gone = wait_until(lambda: not any(
-        entry["mac"] == _SERVER[2] for gateway in network.gateways.values()
-        for entry in gateway.macs()), 10)
-    report.check("what gw-a forgets, every host forgets", gone and all(known), [
-        (name, gateway.macs()) for name, gateway in network.gateways.items()])
-    run("ip", "-n", network.spaces["server1"], "neighbour", "replace", _VM2[1], "lladdr", _VM2[2],
-        "nud", "permanent", "dev", "eth0")
+    with network.without_arp("server1", "vm2", "vm4"):
+        _travel(report, network)
+
+
+def _travel(report, network):
+    owner, second, third = network.gateways.values()
+    pinged = [network.ping("server1", name) for name in ("vm2", "vm4")]
+    wanted = ((owner, _VM2[2], "@cn-2", None), (third, _VM2[2], "@cn-2", None),
+              (second, _SERVER[2], "@gw-a", 10), (third, _SERVER[2], "@gw-a", 10))
+    missing = [(gateway.name, *entry) for gateway, *entry in wanted if not gateway.wait_mac(*entry)]
+    report.check("server1 has pinged vm2 and vm4, and every host knows server1 and vm2", not missing,
+                 f"missing: {missing}\n" + "".join(ping.stdout for ping in pinged))
+    report.say("gw-a is made to forget server1, and then server1 sends to vm2: a unicast that goes to "
+               "cn-2 only.")
     watch = Watch(network)
+    deleted = owner.cli("fdb", "del", _SERVER[2], "--bridge", "web", "--vid", "10", check=False)
+
+    def knowing():
+        return [name for name, gateway in network.gateways.items() if gateway.macs(mac=_SERVER[2])]
 
     def of_server(frame):
         return frame.source == _SERVER[2]
 
+    gone = wait_until(lambda: not knowing(), 10)
+    report.check("what gw-a forgets, every host forgets", gone,
+                 f"{deleted.stdout}{deleted.stderr}known on {knowing()}; server1 has sent since: "
+                 f"{[str(frame) for frame in watch.seen('server1', of_server)]}")
     pinged = network.ping("server1", "vm2")
     entry = third.wait_mac(_SERVER[2], "@gw-a", 10)
     arrived = {name: len(found) for name, found in watch.envelopes("out", of_server).items()}
@@ -77,10 +84,6 @@ def macs(report, network):
                  entry is not None and pinged.returncode == 0 and arrived["cn-2"] > 0
                  and arrived["cn-3"] == 0, f"{entry}; frames of server1 towards {arrived}")
     watch = Watch(network)
-    run("ip", "-n", network.spaces["vm4"], "neighbour", "replace", _SERVER[1], "lladdr",
-        _SERVER[2], "nud", "permanent", "dev", "eth0")
-    run("ip", "-n", network.spaces["server1"], "neighbour", "replace", _VM4[1], "lladdr", _VM4[2],
-        "nud", "permanent", "dev", "eth0")
 
     def to_server(frame):
         return frame.source == _VM4[2] and frame.destination == _SERVER[2]
@@ -90,8 +93,6 @@ def macs(report, network):
     report.check("vm4 on cn-3 pings server1: one copy on the fabric, to gw-a, and none flooded",
                  pinged.returncode == 0 and sent == {**dict.fromkeys(sent, 0), "gw-a": 1},
                  f"{sent}\n{pinged.stdout}")
-    for space, address in (("server1", _VM2[1]), ("server1", _VM4[1]), ("vm4", _SERVER[1])):
-        run("ip", "-n", network.spaces[space], "neighbour", "del", address, "dev", "eth0")
 
 
 def race(report, network):

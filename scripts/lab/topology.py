@@ -1,5 +1,7 @@
 """The network of the demo: who is cabled to what, and the site documents of its three stages."""
 
+import contextlib
+import itertools
 import subprocess
 from concurrent.futures import ThreadPoolExecutor
 
@@ -186,11 +188,31 @@ class Network:
 
     def forget(self):
         """Every ARP and MAC table is empty: the next packet starts with ARP and is flooded."""
-        for space in self.spaces.values():
-            run("ip", "-n", space, "neighbour", "flush", "dev", "eth0")
+        self._forget_neighbours()
         self.switch.forget()
         self.kernel.forget()
         self.each(lambda gateway: gateway.cli("fdb", "flush", "--all"))
+
+    def _forget_neighbours(self):
+        for space in self.spaces.values():
+            run("ip", "-n", space, "neighbour", "flush", "dev", "eth0")
+
+    @contextlib.contextmanager
+    def without_arp(self, *names):
+        """These stations know each other for good and nobody knows another, so no kernel sends unasked.
+
+        A kernel probes a neighbour five seconds after it has used it, and is answered: both are learned anew.
+        """
+        stations = {**SERVERS, **MACHINES}
+        pairs = [(self.spaces[one], *stations[other][1:])
+                 for one, other in itertools.permutations(names, 2)]
+        for space, address, mac in pairs:
+            run("ip", "-n", space, "neighbour", "replace", address, "lladdr", mac, "nud", "permanent",
+                "dev", "eth0")
+        self._forget_neighbours()
+        yield
+        for space, address, _ in pairs:
+            run("ip", "-n", space, "neighbour", "del", address, "dev", "eth0")
 
     def set_answers_arp(self, machine, answers):
         """Whether a machine's kernel answers ARP requests for its address."""
