@@ -167,6 +167,16 @@ impl Routes {
             .is_some_and(|inward| inward.segments.values().any(|one| *one == member))
     }
 
+    /// The domain of a space that was looked up, if frames for one of its members go to this host.
+    pub(super) fn leading_to(&self, space: SpaceId, member: MemberId, host: NodeId) -> Option<Fid> {
+        let inward = self.inward.get(&space)?;
+        let members = &self.site.tables.fids.get(inward.fid?.index())?.members;
+        let route = |member: MemberId| Some(members.get(member.index())?.route);
+        inward
+            .fid
+            .filter(|_| inward.members.get(&host).is_some_and(|host| route(*host) == route(member)))
+    }
+
     fn look_up(&self, space: SpaceId, registry: &Registry) -> Inward {
         let site = &self.site;
         let fid = registry.space_of(space).and_then(|space| {

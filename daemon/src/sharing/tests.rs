@@ -6,7 +6,7 @@ use std::sync::atomic::AtomicU64;
 use bridge_model::compile::{Domain, Place, compile};
 use bridge_model::site;
 use bridge_model::types::{Epoch, Fid, IndividualMac, MacAddr, MemberId, VlanId};
-use cluster::macs::{Limits, Space, SpaceId};
+use cluster::macs::{Limits, PlaceId, Space, SpaceId};
 use fwd::Image;
 use fwd::mac::LearnEvent;
 use parking_lot::Mutex;
@@ -195,22 +195,36 @@ fn what_is_learned_behind_a_port_of_this_host_is_announced_if_its_bridge_is_on_o
     assert_eq!(world.told(), 0);
 }
 
+const SERVER: u64 = 0x0200_0000_0002;
+
+/// [`SITE`] with a third host, and a VLAN that leads into `blue` by a trunk of `host`.
+fn with_segment(host: &str) -> String {
+    let site = SITE.replace("bridges:", "  - {name: gw-c, vtep: 192.0.2.3}\nbridges:");
+    let site = site.replace("[gw-a, gw-b]", "[gw-a, gw-b, gw-c]");
+    format!(
+        "{site}gatewayBridges: [{{name: gw}}]
+trunks: [{{name: t, gatewayBridge: gw, host: {host}, interface: eth1}}]
+vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
+    )
+}
+
+/// A world in which the other host announces [`SERVER`] behind its trunk.
+fn with_server() -> (World, PlaceId) {
+    let mut world = World::new(&with_segment("gw-b"));
+    let (space, trunk) = (blue(&mut world.other), world.other.place(&"t".parse().unwrap()));
+    world.other.learned(NOW, space, SERVER, trunk);
+    world.settle();
+    assert!(world.at(SERVER).is_some());
+    (world, trunk)
+}
+
 #[test]
 fn stations_of_a_segment_outlast_their_host_while_rights_move_and_no_others_do() {
     const GUEST: u64 = 0x0200_0000_0001;
-    const SERVER: u64 = 0x0200_0000_0002;
-    let site = format!(
-        "{SITE}gatewayBridges: [{{name: gw}}]
-trunks: [{{name: t, gatewayBridge: gw, host: gw-b, interface: eth1}}]
-vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
-    );
     for rights_move in [false, true] {
-        let mut world = World::new(&site);
-        let (space, trunk) = (blue(&mut world.other), world.other.place(&"t".parse().unwrap()));
-        world.other.learned(NOW, space, SERVER, trunk);
+        let (mut world, trunk) = with_server();
         world.learn_there(GUEST);
         world.settle();
-        assert!(world.at(SERVER).is_some());
         if rights_move {
             world.shared.learning.lock().learner.live().aftermath().begin(1);
         }
@@ -219,6 +233,28 @@ vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
         world.settle();
         assert_eq!((world.at(SERVER).is_some(), world.at(GUEST)), (rights_move, None));
         assert_eq!(world.shared.learning.lock().learner.announced(), 0, "it ages");
+    }
+}
+
+#[test]
+fn a_station_that_was_kept_goes_if_its_segment_stays_with_the_host_that_withdrew_it() {
+    for (forwarder, is_back, stays) in
+        [("gw-b", false, false), ("gw-b", true, true), ("gw-c", false, true)]
+    {
+        let (mut world, trunk) = with_server();
+        world.shared.learning.lock().learner.live().aftermath().begin(1);
+        world.forget_there(SERVER);
+        world.settle();
+        world.reconfigure(&with_segment(forwarder));
+        if is_back {
+            let space = blue(&mut world.other);
+            world.other.learned(NOW, space, SERVER, trunk);
+        }
+        world.settle();
+        assert!(world.at(SERVER).is_some());
+        world.shared.learning.lock().learner.live().aftermath().end();
+        world.settle();
+        assert_eq!(world.at(SERVER).is_some(), stays, "{forwarder}, announced again: {is_back}");
     }
 }
 

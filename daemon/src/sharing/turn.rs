@@ -8,6 +8,7 @@ use bridge_model::replicated::NodeId;
 use bridge_model::types::{Fid, IndividualMac, MacAddr, MemberId, Name};
 use cluster::macs::{Effect, Registry, SpaceId};
 use fwd::{Change, Learner, Shared as Told};
+use parking_lot::MutexGuard;
 
 use super::comparison::Comparison;
 use super::routes::{Route, Routes};
@@ -23,9 +24,10 @@ const LOOK: Duration = Duration::from_millis(100);
 /// How often stations that no limit had room for are reported.
 const REPORT: Duration = Duration::from_secs(10);
 
-/// A station for the MAC table: `None` if it is withdrawn.
+/// A station for the MAC table: without a member if it is withdrawn.
 struct Entry {
     space: SpaceId,
+    owner: NodeId,
     fid: Fid,
     mac: IndividualMac,
     member: Option<MemberId>,
@@ -45,8 +47,8 @@ pub(super) struct Bridge<E> {
     hosts: BTreeMap<NodeId, Name>,
     /// The registry is compared with the whole table.
     comparison: Option<Comparison>,
-    /// Stations were kept that nobody announces any more.
-    has_kept: bool,
+    /// Stations that nobody announces any more, by their segment and the host that has withdrawn them.
+    kept: BTreeMap<(SpaceId, MemberId, NodeId), Vec<IndividualMac>>,
     /// Spaces with stations that found no place.
     homeless: BTreeSet<SpaceId>,
     /// Spaces with stations that no limit had room for: another site may have other limits.
@@ -71,7 +73,7 @@ impl<E: Exchange> Bridge<E> {
             looked: None,
             hosts: BTreeMap::new(),
             comparison: Some(Comparison::default()),
-            has_kept: false,
+            kept: BTreeMap::new(),
             homeless: BTreeSet::new(),
             crowded: BTreeSet::new(),
             refused: 0,
@@ -87,10 +89,10 @@ impl<E: Exchange> Bridge<E> {
             self.looked = Some(now);
             self.hosts = self.exchange.hosts();
             self.follow_registry();
-            self.follow_kept();
             self.report_refused(now);
         }
         self.follow_site(looks);
+        self.follow_kept();
         let sent = self.send();
         let applied = self.apply();
         sent || applied
@@ -125,6 +127,7 @@ impl<E: Exchange> Bridge<E> {
         self.routes = Routes::new(self.shared.site(), self.hosts.clone());
         self.ports = Routes::ports(self.routes.site());
         (self.comparison, self.effects_seen) = (Some(Comparison::default()), None);
+        self.kept.clear();
         self.homeless.clear();
         self.crowded.clear();
     }
@@ -223,9 +226,12 @@ impl<E: Exchange> Bridge<E> {
         if !entries.is_empty() {
             let mut learning = self.shared.learning.lock();
             for entry in entries {
-                if self.outlasts_its_host(&learning.learner, &entry) {
+                if let Some(segment) = self.outlasts_its_host(&learning.learner, &entry) {
                     learning.learner.keep(entry.fid, entry.mac);
-                    self.has_kept = true;
+                    self.kept
+                        .entry((entry.space, segment, entry.owner))
+                        .or_default()
+                        .push(entry.mac);
                     continue;
                 }
                 match learning.learner.share(entry.fid, entry.mac, entry.member) {
@@ -244,19 +250,34 @@ impl<E: Exchange> Bridge<E> {
     }
 
     /// A host that loses the right to forward withdraws the stations of its segments, which have not moved. Without them all
-    /// hosts would flood, just when one has the work of two.
-    fn outlasts_its_host(&self, learner: &Learner, entry: &Entry) -> bool {
-        let known = || learner.get(entry.fid, entry.mac);
-        entry.member.is_none()
-            && learner.live().aftermath().is_watched()
-            && known().is_some_and(|known| self.routes.is_segment(entry.space, known.member))
+    /// hosts would flood, just when one has the work of two. The segment, if the station is to stay in it.
+    fn outlasts_its_host(&self, learner: &Learner, entry: &Entry) -> Option<MemberId> {
+        if entry.member.is_some() || !learner.live().aftermath().is_watched() {
+            return None;
+        }
+        let known = learner.get(entry.fid, entry.mac)?;
+        self.routes.is_segment(entry.space, known.member).then_some(known.member)
     }
 
-    /// Once rights have moved, what was kept may be behind a trunk of this host, and its own to announce.
+    /// Once rights have moved, what was kept may be behind a trunk of this host, and its own to announce. But a host that
+    /// still has the segment had another reason: it has forgotten the station, and so does this one.
     fn follow_kept(&mut self) {
-        if self.has_kept && !self.shared.learning.lock().learner.live().aftermath().is_watched() {
-            (self.has_kept, self.comparison) = (false, Some(Comparison::default()));
+        if self.kept.is_empty()
+            || self.shared.learning.lock().learner.live().aftermath().is_watched()
+        {
+            return;
         }
+        for ((space, segment, owner), stations) in std::mem::take(&mut self.kept) {
+            let Some(fid) = self.routes.leading_to(space, segment, owner) else { continue };
+            for stations in stations.chunks(BATCH) {
+                let mut learning = self.shared.learning.lock();
+                for mac in stations {
+                    learning.learner.let_go(fid, *mac, segment);
+                }
+                MutexGuard::unlock_fair(learning);
+            }
+        }
+        self.comparison = Some(Comparison::default());
     }
 
     fn report_refused(&mut self, now: Duration) {
@@ -285,16 +306,16 @@ fn announce(registry: &mut Registry, routes: &mut Routes, now: Duration, changes
 
 /// What an effect means for the table; nothing if the bridge, or the host in it, is not here (yet).
 fn resolve(registry: &Registry, routes: &mut Routes, effect: Effect) -> Option<Entry> {
-    let (space, mac, owner) = match effect {
-        Effect::Install { space, mac, owner, place } => (space, mac, Some((owner, place))),
-        Effect::Remove { space, mac, .. } => (space, mac, None),
+    let (space, mac, owner, place) = match effect {
+        Effect::Install { space, mac, owner, place } => (space, mac, owner, Some(place)),
+        Effect::Remove { space, mac, owner } => (space, mac, owner, None),
     };
     let mac = IndividualMac::try_from(MacAddr::from_u64(mac)).ok()?;
     let inward = routes.inward(space, registry);
     let fid = inward.fid?;
-    let member = match owner {
-        Some((owner, place)) => Some(inward.member(owner, registry.place_of(place))?),
+    let member = match place {
+        Some(place) => Some(inward.member(owner, registry.place_of(place))?),
         None => None,
     };
-    Some(Entry { space, fid, mac, member })
+    Some(Entry { space, owner, fid, mac, member })
 }

@@ -75,10 +75,8 @@ impl Learner {
     pub fn share(&mut self, fid: Fid, mac: IndividualMac, member: Option<MemberId>) -> Shared {
         let mac = mac.get().to_u64();
         let Some(member) = member else {
-            let before = self.announced.remove(fid, mac);
-            let entry = self.writer.get(fid, mac).filter(|entry| !entry.is_static);
-            if entry.is_some_and(|entry| Some(entry.member) == before) {
-                self.writer.remove(fid, mac);
+            if let Some(before) = self.announced.remove(fid, mac) {
+                self.remove_at(fid, mac, before);
             }
             return Shared::Done;
         };
@@ -111,6 +109,21 @@ impl Learner {
     /// A station is announced no longer, and is still where it was: its entry ages from now on, like one that was learned.
     pub fn keep(&mut self, fid: Fid, mac: IndividualMac) {
         self.announced.remove(fid, mac.get().to_u64());
+    }
+
+    /// A station that was [kept](Self::keep) behind `member` goes after all, unless it has moved or is announced again.
+    pub fn let_go(&mut self, fid: Fid, mac: IndividualMac, member: MemberId) {
+        let mac = mac.get().to_u64();
+        if self.announced.member(fid, mac).is_none() {
+            self.remove_at(fid, mac, member);
+        }
+    }
+
+    fn remove_at(&mut self, fid: Fid, mac: u64, member: MemberId) {
+        if self.writer.get(fid, mac).is_some_and(|entry| !entry.is_static && entry.member == member)
+        {
+            self.writer.remove(fid, mac);
+        }
     }
 
     /// Entries that went although their stations are announced: those that aged, elsewhere than the
