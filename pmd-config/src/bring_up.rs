@@ -347,7 +347,11 @@ fn start_device(
             _ => TransmitFree::AnyPool,
         },
     };
-    let queues = device.start(&config, pool).map_err(named)?;
+    let mut queues = device.start(&config, pool).map_err(named)?;
+    if matches!(interface.device, PlannedDevice::AfPacket { .. }) {
+        // The driver makes its ring before it binds its socket, which hears every interface of the host until then.
+        queues.receive.iter_mut().for_each(|queue| queue.discard(DeviceSpec::AF_PACKET_SLOTS));
+    }
     let device = RunningDevice::new(device, &interface.device, claim);
     let running = RunningInterface { name: interface.name.clone(), mtu: interface.mtu, device };
     Ok((running, queues.receive.into_iter().zip(queues.transmit).collect()))

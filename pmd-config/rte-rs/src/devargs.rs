@@ -129,6 +129,9 @@ impl DeviceSpec {
         })
     }
 
+    /// Frames that each ring of an [`af_packet`](Self::af_packet) device holds.
+    pub const AF_PACKET_SLOTS: usize = 512;
+
     /// A kernel interface of the caller's network namespace, opened through `AF_PACKET`: `veth`, a
     /// NIC without DPDK driver. `queues` receive and transmit pairs; with more than one, the kernel
     /// puts IP fragments together on their way here, and what is longer than the MTU then is lost.
@@ -146,7 +149,8 @@ impl DeviceSpec {
         let slot = data_room_for_mtu(mtu);
         let block = u32::from(slot) * 8;
         let arguments = format!(
-            "iface={interface},qpairs={queues},framesz={slot},blocksz={block},framecnt=512"
+            "iface={interface},qpairs={queues},framesz={slot},blocksz={block},framecnt={}",
+            Self::AF_PACKET_SLOTS
         );
         let spec = Self::vdev("net_af_packet", name, arguments)?;
         Ok(Self {

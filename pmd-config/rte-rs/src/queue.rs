@@ -71,6 +71,17 @@ impl RxQueue {
         self.queue.index
     }
 
+    /// Throws away what has arrived, until the queue is empty or at least `frames` are gone.
+    pub fn discard(&mut self, frames: usize) {
+        let mut gone = 0;
+        while gone < frames {
+            match self.receive(&mut ArrayVec::<Mbuf, BURST>::new()) {
+                0 => break,
+                count => gone += count,
+            }
+        }
+    }
+
     /// Appends what has arrived, at most [`BURST`] frames and the room in `burst`, and says how many.
     /// Does not wait.
     #[inline]

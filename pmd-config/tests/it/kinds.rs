@@ -2,6 +2,9 @@
 
 use std::fmt::Write as _;
 use std::fs::File;
+use std::sync::Arc;
+use std::sync::atomic::AtomicBool;
+use std::sync::atomic::Ordering::Relaxed;
 
 use pcap_file::pcap::{PcapPacket, PcapReader, PcapWriter};
 use pmd_config::plan::{Pages, Share};
@@ -35,6 +38,32 @@ fn af_packet_carries_frames_between_two_kernel_interfaces() {
     }
     let names: Vec<_> = started.running.interfaces.iter().map(|i| i.name.as_str()).collect();
     assert_eq!(names, ["left", "gw2"]);
+}
+
+#[test]
+fn af_packet_receives_nothing_that_passed_another_interface_while_it_was_opened() {
+    enter_new_netns();
+    ip("link add gw1 type veth peer name host1");
+    ip("link add mgmt type veth peer name far");
+    ip("link set mgmt up");
+    ip("link set far up");
+    let folder = tempfile::tempdir().unwrap();
+    let node = node(folder.path(), "[interfaces.gw1]\nkind = \"af_packet\"\n");
+    let (far, is_started) = (Wire::at("far"), Arc::new(AtomicBool::new(false)));
+    let noise = std::thread::spawn({
+        let is_started = Arc::clone(&is_started);
+        move || {
+            while !is_started.load(Relaxed) {
+                far.send(&frame(1, 60));
+            }
+        }
+    });
+
+    let mut started = start(&node);
+
+    is_started.store(true, Relaxed);
+    noise.join().unwrap();
+    assert_eq!(receive(&mut started.running, 0), Vec::<Vec<u8>>::new());
 }
 
 #[test]
