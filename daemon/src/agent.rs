@@ -107,14 +107,13 @@ fn forwarded(shared: &Shared) -> u32 {
     u32::try_from(links.count()).unwrap_or(u32::MAX)
 }
 
-/// How many VLAN links lead to aggregations that this host shares with others and has not asked the partner to
-/// leave it out of. (Whether that has happened not every partner says.)
+/// How many VLAN links lead to aggregations that this host shares with others and still takes frames from.
 fn shared_still(shared: &Shared) -> u32 {
     let (site, protocols) = (shared.site(), shared.protocols.get());
     let is_open = |lag: &&LagTable| {
         let mut views =
             protocols.lags.iter().filter(|(name, _)| lag.is_shared && *name == lag.name);
-        views.any(|(_, view)| view.members.iter().any(|member| member.data == Data::Open))
+        views.any(|(_, view)| view.members.iter().any(|member| member.data != Data::Closed))
     };
     let open: Vec<&Name> = site.tables.lags.iter().filter(is_open).map(|lag| &lag.name).collect();
     let trunks = site.ports.iter().filter(|port| open.contains(&&port.interface));

@@ -16,6 +16,9 @@ const MARKERS: usize = 5;
 /// A port that hears its own system has no partner, so the other end speaks as rarely as can be.
 const OWN_HEARD_FOR: Duration = Duration::from_secs(90);
 
+/// How long a partner that knows this port to be out may still have frames on their way to it.
+const LINGER: Duration = Duration::from_millis(500);
+
 /// A port of the aggregation.
 #[derive(Clone, Debug)]
 pub(super) struct Member {
@@ -41,6 +44,8 @@ pub(super) struct Member {
     pub(super) data: Data,
     /// It worked with the partner that it has.
     has_worked: bool,
+    /// Until when it takes the last frames of a partner that has heard of its leaving.
+    lingers_until: Option<Duration>,
     pub(super) counters: Counters,
 }
 
@@ -63,6 +68,7 @@ impl Member {
             refusal: Some(WhyNot::LinkDown),
             data: Data::Closed,
             has_worked: false,
+            lingers_until: None,
             counters: Counters::default(),
         }
     }
@@ -183,21 +189,24 @@ impl Member {
 
     /// What is to be done with frames. A port that left in good order takes frames until the partner,
     /// who has to have heard of it, says that it sends no more: else those on their way would be lost.
-    pub(super) fn wanted_data(&mut self) -> Data {
+    /// Some never say so (Open vSwitch), and a port that they take out of the aggregation gets a copy of every flood.
+    pub(super) fn wanted_data(&mut self, now: Duration) -> Data {
         if self.mux.state == MuxState::Working {
-            self.has_worked = true;
+            (self.has_worked, self.lingers_until) = (true, None);
             return Data::Open;
         }
         let partner = self.receiver.partner.state;
         let knows = self.mux.state == MuxState::Attached || !self.receiver.believes_in_sync;
-        let has_stopped = knows && !partner.has(State::DISTRIBUTING);
+        let until = self.lingers_until.or(knows.then_some(now + LINGER));
+        let has_stopped =
+            knows && !partner.has(State::DISTRIBUTING) || until.is_some_and(|until| until <= now);
         let lingers = self.has_worked
             && !has_stopped
             && self.verdict() != Verdict::Unselected
             && self.receiver.state == ReceiveState::Current
             && self.receiver.is_matched
             && !partner.has(State::DEFAULTED);
-        self.has_worked = lingers;
+        (self.has_worked, self.lingers_until) = (lingers, until.filter(|_| lingers));
         if lingers { Data::Collecting } else { Data::Closed }
     }
 
@@ -243,6 +252,7 @@ impl Member {
         [
             self.receiver.deadline,
             self.own_heard,
+            self.lingers_until,
             self.mux.wait.filter(|_| is_waiting),
             self.transmitter.due(),
             self.actor_churn.due(),

@@ -281,7 +281,7 @@ impl Group {
     fn follow_data(&mut self, actions: &mut Vec<Action>) {
         let (mut opened, mut closed) = (Vec::new(), Vec::new());
         for (id, member) in &mut self.members {
-            let data = member.wanted_data();
+            let data = member.wanted_data(self.now);
             let before = std::mem::replace(&mut member.data, data);
             let changed = Action::Data { member: *id, data };
             match data.cmp(&before) {

@@ -1,5 +1,6 @@
 //! An aggregation over several hosts: what they tell each other of it, and what follows for each.
 
+use std::cmp::Reverse;
 use std::collections::BTreeMap;
 
 use super::view::GroupView;
@@ -40,9 +41,17 @@ fn digest(octets: impl IntoIterator<Item = u8>, name: &Name) -> u32 {
 pub struct Elsewhere {
     /// Links there that lead to the same partner and could carry frames.
     pub links: u16,
-    /// Most of the hosts have another partner than this one. Of as many the host that was the first member of the
-    /// cluster decides.
+    /// Most of the hosts have another partner than this one. Of as many those stay whose links are in use; if all
+    /// are, the host that was the first member of the cluster decides.
     pub has_other_partner: bool,
+}
+
+/// What speaks for a partner, the weightiest first.
+#[derive(Default, PartialEq, Eq, PartialOrd, Ord)]
+struct Votes {
+    hosts: usize,
+    is_in_use: bool,
+    first: Option<Reverse<NodeId>>,
 }
 
 impl Elsewhere {
@@ -50,14 +59,14 @@ impl Elsewhere {
     pub fn of(me: NodeId, own: &SharedLag, others: &BTreeMap<NodeId, SharedLag>) -> Self {
         let same = others.values().filter(|other| other.partner == own.partner);
         let links = same.map(|other| u16::from(other.links)).sum();
-        // How many hosts have a partner, and the first of them.
-        let mut votes: BTreeMap<u32, (usize, NodeId)> = BTreeMap::new();
+        let mut votes: BTreeMap<u32, Votes> = BTreeMap::new();
         for (host, lag) in others.iter().chain([(&me, own)]) {
-            let (count, first) = votes.entry(lag.partner).or_insert((0, *host));
-            (*count, *first) = (*count + 1, (*first).min(*host));
+            let votes = votes.entry(lag.partner).or_default();
+            votes.hosts += 1;
+            votes.is_in_use |= lag.links > 0;
+            votes.first = votes.first.max(Some(Reverse(*host)));
         }
-        let best =
-            votes.iter().max_by_key(|(_, (count, first))| (*count, std::cmp::Reverse(*first)));
+        let best = votes.iter().max_by_key(|(_, votes)| *votes);
         let has_other_partner = best.is_some_and(|(partner, _)| *partner != own.partner);
         Self { links, has_other_partner }
     }

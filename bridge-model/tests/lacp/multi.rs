@@ -152,3 +152,18 @@ fn case_29_two_hosts_that_are_cabled_together_notice() {
         assert_eq!(world.stations[host].why_not(0), Some(WhyNot::OwnSystem));
     }
 }
+
+#[test]
+fn case_43_a_host_that_comes_back_to_another_switch_leaves_the_one_alone_that_works() {
+    let mut world = World::new([part(0, 1), part(1, 1), config(8, 1), config(9, 1)]);
+    world.event(0, Event::HoldHost(Some(Hold::Draining)));
+    world.connect((0, 0), (2, 0));
+    world.connect((1, 0), (3, 0));
+    world.run(5 * S);
+    for hold in [Some(Hold::Draining), None, None] {
+        world.event(0, Event::HoldHost(hold));
+        compare(&mut world, &[0, 1]);
+        world.run(S);
+        assert_eq!([0, 1].map(|host| world.open(host).len()), [0, 1], "{hold:?}");
+    }
+}

@@ -104,6 +104,16 @@ fn case_36_a_host_that_is_held_back_clears_sync_and_keeps_its_identity() {
 }
 
 #[test]
+fn case_36_of_a_partner_that_knows_and_never_says_that_it_has_stopped_nothing_is_taken_for_long() {
+    let mut bench = working(1);
+    bench.event(Event::HoldHost(Some(Hold::Draining)));
+    bench.hears(0, P(), 0x3f);
+    assert_eq!(bench.station.data(0), Data::Collecting);
+    bench.hears_for(1, &[0], P(), 0x3f);
+    assert_eq!(bench.station.data(0), Data::Closed);
+}
+
+#[test]
 fn case_36_one_member_may_be_held_back() {
     let mut bench = working(2);
     bench.event(Event::HoldMember { member: id(1), hold: Some(Hold::PartnerElsewhere) });

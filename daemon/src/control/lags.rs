@@ -25,14 +25,20 @@ pub(super) struct Comparison {
 }
 
 impl Comparison {
-    /// Does not believe in another partner before it has lasted.
-    fn be_patient(&mut self, now: Duration, elsewhere: &mut BTreeMap<Name, Elsewhere>) {
+    /// Does not believe in another partner before it has lasted, if links of this host would go out of use for it.
+    fn be_patient(
+        &mut self,
+        now: Duration,
+        own: &BTreeMap<Name, SharedLag>,
+        elsewhere: &mut BTreeMap<Name, Elsewhere>,
+    ) {
         let differs =
             |name: &Name| elsewhere.get(name).is_some_and(|other| other.has_other_partner);
         self.differs.retain(|name, _| differs(name));
         for (name, other) in elsewhere.iter_mut().filter(|(_, other)| other.has_other_partner) {
             let since = *self.differs.entry(name.clone()).or_insert(now);
-            other.has_other_partner = now.saturating_sub(since) >= PATIENCE;
+            let is_out = own.get(name).is_some_and(|own| own.links == 0);
+            other.has_other_partner = is_out || now.saturating_sub(since) >= PATIENCE;
         }
     }
 }
@@ -71,7 +77,7 @@ impl Control {
             self.comparison.own.clone_from(&own);
         }
         let mut elsewhere = self.leases.elsewhere(&own);
-        self.comparison.be_patient(now, &mut elsewhere);
+        self.comparison.be_patient(now, &own, &mut elsewhere);
         if elsewhere != self.comparison.elsewhere {
             self.protocol.elsewhere(elsewhere.clone());
             self.comparison.elsewhere = elsewhere;

@@ -37,13 +37,17 @@ impl Keeper {
         thread.inspect(|thread| thread.tell(Order::Lags(lags))).is_some()
     }
 
-    /// What the hosts that are heard just now say of the aggregations that this one has `own` parts of.
+    /// What the hosts that are heard just now say of the aggregations that this one has `own` parts of. One that is
+    /// drained has no say: its cables may lead anywhere meanwhile.
     pub fn elsewhere(&self, own: &BTreeMap<Name, SharedLag>) -> BTreeMap<Name, Elsewhere> {
         let me = self.state.lock().member(&self.host);
         let (Some(me), Some(thread)) = (me, self.thread.get()) else { return BTreeMap::new() };
         let overview = thread.overview();
         let elsewhere = own.iter().map(|(name, own)| {
-            let others = overview.view.iter().filter(|(id, peer)| **id != me && peer.is_alive);
+            let others = overview
+                .view
+                .iter()
+                .filter(|(id, peer)| **id != me && peer.is_alive && !peer.flags.draining);
             let others = others.filter_map(|(id, peer)| {
                 let lag = peer.lags.iter().find(|lag| lag.lag == own.lag)?;
                 Some((*id, *lag))

@@ -108,6 +108,31 @@ def _own_guest(report, bond):
     bond.streams.stop()
 
 
+def _recabled(report, bond):
+    """Work on the switch's port of a drained gateway, which is the first of the cluster."""
+    name, other = GATEWAYS
+    link = bond.ovs.vsctl("get", "interface", name, "_uuid").strip()
+
+    def recable():
+        undrain = bond.drain(name)
+        bond.ovs.vsctl("remove", "port", "bond0", "interfaces", link, "--", "--id=@alone", "create", "port",
+                       f"name={name}", f"interfaces={link}", "--", "add", "bridge", "phy", "ports", "@alone")
+        bond.streams.wait_flow(0.5, 10, bond.streams.mark())
+        bond.ovs.vsctl("set", "port", name, "lacp=active", "other_config:lacp-time=fast",
+                       "other_config:lacp-system-id=02:00:00:00:99:99")
+        # Longer than hosts are patient with another partner.
+        bond.streams.wait_flow(2, 10, bond.streams.mark())
+        undrain()
+        told.append(bond.gateways[name].wait_reason("LAG_MEMBER_OUT")
+                    and bond.gateways[other].wait_reason("LAG_MEMBER_OUT", there=False))
+        return lambda: bond.ovs.vsctl("remove", "bridge", "phy", "ports", bond.ovs.vsctl("get", "port", name, "_uuid").strip(),
+                                      "--", "add", "port", "bond0", "interfaces", link)
+    told = []
+    fault = play(bond, recable)
+    judge(report, f"{name}: drained, and its port taken out of the bond and into another one", fault)
+    report.check("called back there, it stays out and says so", told == [True], bond.gateways[name].said("status"))
+
+
 def _redirected(report, bond):
     """A foreign endpoint hears of no failure. It sends to one gateway, whatever happens."""
     bond.streams = None
@@ -179,6 +204,7 @@ def run(report):
                     if cause in (bond.stop, bond.drain):
                         lost = sum(outcome.lost for outcome in fault.during.values())
                         report.check(f"{name}: {what}: {lost} frames lost, of {SPARED:.0f}", lost <= SPARED, fault)
+        _recabled(report, bond)
         _last(report, bond)
         for what, found in faults.items():
             summarize(report, what, found)
