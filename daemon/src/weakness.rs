@@ -325,6 +325,22 @@ vlanLinks:
     }
 
     #[test]
+    fn a_drained_host_without_a_working_trunk_is_to_be_called_back_first() {
+        let mut state = state();
+        let table = Table::new([(VlanId::new(10).unwrap(), Line::alone(NodeId(1)))]).unwrap();
+        let segments = [("gw".parse().unwrap(), table)].into();
+        let term = Term { segments, ..state.rights.as_deref().unwrap().term().clone() };
+        state.rights = Some(Arc::new(Rights::new(term, None)));
+        let drain = Drain { since: WallTime(1), by: "x".to_owned(), forced: false };
+        state.drained.insert(NodeId(2), drain);
+
+        let waiting = state.waiting(|_| true, &[(NodeId(1), 0), (NodeId(2), 0)].into());
+
+        let words = "VLAN 10 waits for `sluice undrain` of gw-2, or for a working trunk on gw-1";
+        assert!(waiting.iter().any(|one| one.to_string() == words), "{waiting:?}");
+    }
+
+    #[test]
     fn guards_are_missed_when_no_majority_is_left_and_a_vlan_needs_a_lease() {
         let lost = |line: Line, gone: &[&str]| {
             let mut state = state();

@@ -76,8 +76,12 @@ impl Replicated {
         let found = waiting.into_iter().map(|((gateway, hosts), vids)| {
             let hosts = hosts.into_iter().cloned();
             let (there, hosts): (BTreeSet<_>, _) = hosts.partition(|host| works(host));
-            let (stranded, drained) =
-                there.into_iter().partition(|host| stranded.contains(&(gateway, host)));
+            // A host that is drained leaves a shared aggregation, whatever its cable is like.
+            let is_kept_out =
+                |host: &Name| vids.iter().all(|vid| self.is_kept_out((gateway, *vid), host));
+            let (stranded, drained) = there
+                .into_iter()
+                .partition(|host| stranded.contains(&(gateway, host)) && !is_kept_out(host));
             Waiting {
                 gateway: gateway.clone(),
                 hosts,

@@ -83,6 +83,10 @@ def _told(report, pair):
     wait_until(misses_witness, 30, 0.2)
     refused = [first.cli("drill", "failover", name, "--yes", check=False).stderr for name in GATEWAYS]
     report.check("without the witness no host is drilled", any("too few guards" in why for why in refused), refused)
+    idle = next(name for name in GATEWAYS if name != pair.holder())
+    drained = first.cli("drain", idle, check=False)
+    report.check("and one that is drained is not to be stopped", f"leave {idle} running" in drained.stdout, drained)
+    first.cli("undrain", idle)
     pair.witness.start()
     wait_until(pair.is_redundant, 30, 0.1)
 

@@ -81,6 +81,12 @@ pub(super) async fn drain(
             "{name} still forwards: leave it running until `sluice cluster status` shows no VLAN there"
         ));
     }
+    if !is_silent && !has_guards_without(backend, &state, member.id) {
+        notes.push(format!(
+            "leave {name} running: without it too few guards answer, and every lease ends. First bring back the member \
+             that `sluice cluster status` misses"
+        ));
+    }
     let forwarded_vlans = if is_quiet { 0 } else { forwarded(backend, name).max(1) };
     Ok(v1::DrainHostResponse { name: name.to_string(), drain: drain(), forwarded_vlans, notes })
 }

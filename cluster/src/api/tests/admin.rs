@@ -175,7 +175,8 @@ async fn a_host_is_drained_only_if_another_one_could_forward_in_its_place() {
         served.member.report.lock().applied = served.member.status().applied_index;
     });
     let drained = drained.unwrap().into_inner();
-    assert_eq!((drained.forwarded_vlans, drained.notes.len()), (0, 0));
+    assert_eq!((drained.forwarded_vlans, drained.notes.len()), (0, 1));
+    assert!(drained.notes[0].starts_with("leave gw-a running"), "the third guard is not heard");
     assert!(!drained.drain.unwrap().by.is_empty());
 
     let mut cluster = served.cluster.clone();
