@@ -26,7 +26,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
-use bridge_model::compile::{HostView, Leases, Scope};
+use bridge_model::compile::{HostView, Leases, Link, Scope};
 use bridge_model::handover::FrameDigest;
 use bridge_model::replicated::{NodeId, WallTime};
 use bridge_model::right::{self, GateId, Readiness, Rights, Succession, Timing};
@@ -111,6 +111,8 @@ struct State {
     of_site: Option<Arc<Rights>>,
     /// From when on nobody can have a lease of a time when there were guards.
     free_from: Option<u64>,
+    /// Down while this host is [isolated](Keeper::is_isolated).
+    uplink: Link,
     /// What passes in order from host to host in these rights.
     passing: Option<Passing>,
     /// Gates that were another host's until so many ticks ago, and that workers do not forward by yet.
@@ -349,7 +351,8 @@ impl Keeper {
     /// Tells the others to which gateway bridges no trunk of this host leads.
     pub fn tell_unusable(&self, topology: &Topology, view: &HostView) {
         if let Some(thread) = self.thread.get() {
-            thread.tell(Order::Unusable(unusable(topology, view)));
+            let uplink = self.state.lock().uplink;
+            thread.tell(Order::Unusable(unusable(topology, view, uplink)));
         }
     }
 

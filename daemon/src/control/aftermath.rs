@@ -3,12 +3,12 @@
 //! of the fabric; then notes with the takeover how that went, and how many frames came twice.
 //!
 //! After it has lost VLANs: tells the fabric of its own guests, by the hosts that may have taken over. Those cannot, since they
-//! have forgotten what was behind a host that fell.
+//! have forgotten what was behind a host that fell, or whose tunnel was down.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
-use bridge_model::compile::{Domain, Location, Place};
+use bridge_model::compile::{Domain, Location, MemberRoute, Place};
 use bridge_model::handover::Side;
 use bridge_model::topology::{VlanLink, VlanSet};
 use bridge_model::types::{Fid, MacAddr, MemberId, Name};
@@ -68,16 +68,34 @@ impl Control {
         (watch.rounds, watch.due) = (0, now);
     }
 
-    pub(super) fn follow_aftermath(&mut self, now: Duration) {
-        let Some(mut watch) = self.aftermath.take_if(|watch| now >= watch.due) else { return };
-        if let Some(wait) = WAITS.get(watch.rounds).filter(|_| watch.has_moved()) {
-            let frames = self.announce(&mut watch) + self.announce_guests(&watch.lost);
-            let frames = u32::try_from(frames).unwrap_or(u32::MAX);
-            (watch.rounds, watch.due) = (watch.rounds + 1, now + *wait + PACE * frames);
-        } else if self.quiesced {
-            // Not before: a takeover is noted when all workers forward.
-            return self.end_watch(&watch);
+    /// The tunnel to `peer` is back. If that gateway has taken over meanwhile, it knew none of the guests here.
+    pub(super) fn watch_returned(&mut self, now: Duration, peer: &Name) {
+        let Some(leases) = &self.view.leases else { return };
+        let site = self.shared.site();
+        let shared = site.topology.gateway_bridges.keys().filter(|gateway| {
+            [peer, &self.view.host].iter().all(|host| hosts(&site, gateway).any(|one| one == *host))
+        });
+        let elsewhere = |gateway: &Name| {
+            let vids = site.topology.linked_vids(gateway);
+            let vids = leases.open.get(gateway).map_or(vids.clone(), |open| vids.difference(open));
+            (!vids.is_empty()).then(|| (gateway.clone(), vids))
+        };
+        let lost: Vids = shared.filter_map(elsewhere).collect();
+        if !lost.is_empty() {
+            self.watch_moved(now, &Vids::new(), &lost);
         }
+    }
+
+    pub(super) fn follow_aftermath(&mut self, now: Duration) {
+        // A worker that runs older tables would drop what is announced. And a takeover is noted when all workers forward.
+        let is_due = |watch: &mut Watch| self.quiesced && now >= watch.due;
+        let Some(mut watch) = self.aftermath.take_if(is_due) else { return };
+        let Some(wait) = WAITS.get(watch.rounds).filter(|_| watch.has_moved()) else {
+            return self.end_watch(&watch);
+        };
+        let frames = self.announce(&mut watch) + self.announce_guests(&watch.lost);
+        let frames = u32::try_from(frames).unwrap_or(u32::MAX);
+        (watch.rounds, watch.due) = (watch.rounds + 1, now + *wait + PACE * frames);
         self.aftermath = Some(watch);
     }
 
@@ -186,7 +204,13 @@ fn listeners(site: &SiteView, opened: &Vids) -> BTreeMap<Fid, Listeners> {
         let member = |place: &Place| site.numbering.member_of(&domain, place);
         let trunks = Place::trunks_of(&site.topology, &link.key).chain([Place::segment(&link.key)]);
         let listeners = all.entry(fid).or_default();
-        listeners.trunks.extend(trunks.filter_map(|trunk| member(&trunk)));
+        // While its trunk is down a segment is behind another host, which would take those who are announced for guests of this one.
+        let is_here = |member: &MemberId| {
+            let found =
+                site.tables.fids.get(fid.index()).and_then(|fid| fid.members.get(member.index()));
+            found.is_some_and(|found| matches!(found.route, MemberRoute::Port { .. }))
+        };
+        listeners.trunks.extend(trunks.filter_map(|trunk| member(&trunk)).filter(is_here));
         listeners.foreign = foreign.iter().filter_map(member).collect();
     }
     all
@@ -196,9 +220,8 @@ fn listeners(site: &SiteView, opened: &Vids) -> BTreeMap<Fid, Listeners> {
 fn heirs(site: &SiteView, lost: &Vids) -> BTreeMap<Fid, BTreeSet<MemberId>> {
     let mut all: BTreeMap<Fid, BTreeSet<MemberId>> = BTreeMap::new();
     for (gateway, vids) in lost {
-        let trunks = site.topology.trunks.values().filter(|one| one.gateway_bridge == *gateway);
-        let hosts = trunks.flat_map(|trunk| site.topology.links_of_trunk(trunk));
-        let hosts: Vec<Place> = hosts.map(|link| Place::Peer(Name::of_peer(&link.host))).collect();
+        let hosts: Vec<Place> =
+            hosts(site, gateway).map(|host| Place::Peer(Name::of_peer(host))).collect();
         for (link, fid) in links(site, (gateway, vids)) {
             let domain = Domain::Bridge(link.bridge.clone());
             let members = hosts.iter().filter_map(|host| site.numbering.member_of(&domain, host));
@@ -206,6 +229,12 @@ fn heirs(site: &SiteView, lost: &Vids) -> BTreeMap<Fid, BTreeSet<MemberId>> {
         }
     }
     all
+}
+
+/// The hosts that have a trunk of a gateway bridge.
+fn hosts<'a>(site: &'a SiteView, gateway: &'a Name) -> impl Iterator<Item = &'a Name> {
+    let trunks = site.topology.trunks.values().filter(move |one| one.gateway_bridge == *gateway);
+    trunks.flat_map(|trunk| site.topology.links_of_trunk(trunk)).map(|link| &link.host)
 }
 
 /// The links of some VIDs of a gateway bridge, each with the domain that it leads into.
@@ -236,6 +265,29 @@ fn hottest(stations: impl Iterator<Item = EntryView>) -> Vec<EntryView> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn nothing_is_announced_to_a_segment_that_is_behind_another_host() {
+        let trunks = |host: &str| {
+            let site = format!(
+                "hosts:
+- {{name: gw-a, vtep: 192.0.2.1, underlay: [{{interface: up, addresses: [192.0.2.1/24]}}]}}
+- {{name: gw-b, vtep: 192.0.2.2}}
+tunnelZones: [{{name: dc, kind: vxlan, hosts: [gw-a, gw-b]}}]
+bridges: [{{name: blue, vni: 5001}}]
+accessPorts: [{{name: p, bridge: blue, host: gw-a, interface: vm}}]
+gatewayBridges: [{{name: gw}}]
+trunks: [{{name: t, gatewayBridge: gw, host: {host}, interface: eth1}}]
+vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
+            );
+            let site = crate::testing::shared(&site, &["vm", "eth1", "up"]).site();
+            let gateway = "gw".parse().unwrap();
+            let vids = site.topology.linked_vids(&gateway);
+            let all = listeners(&site, &[(gateway, vids)].into());
+            all.values().map(|one| one.trunks.len()).sum::<usize>()
+        };
+        assert_eq!((trunks("gw-a"), trunks("gw-b")), (1, 0));
+    }
 
     #[test]
     fn of_more_stations_than_are_announced_the_idle_ones_are_left_out() {

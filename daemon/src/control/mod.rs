@@ -424,7 +424,7 @@ impl Control {
         self.follow_shutting(now);
         self.follow_leases(now);
         self.compare_lags(now);
-        self.follow_peers();
+        self.follow_peers(now);
         self.follow_learner();
         self.follow_workers(now);
         self.follow_aftermath(now);

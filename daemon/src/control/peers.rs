@@ -1,6 +1,7 @@
 //! What the protocol thread reports about peers, and what becomes of it: the site is compiled again.
 
 use std::collections::BTreeSet;
+use std::time::Duration;
 
 use bridge_model::compile::{Link, Scope, Tables, UnderlayTable};
 use bridge_model::types::{Fid, MacAddr, MemberId, Name};
@@ -11,19 +12,23 @@ use crate::protocol::{Facts, Report, diagnostic_text};
 
 impl Control {
     /// Takes the reports that have come, and compiles once for all of them.
-    pub(super) fn follow_peers(&mut self) {
+    pub(super) fn follow_peers(&mut self, now: Duration) {
         let reports: Vec<Report> = self.protocol.reports().collect();
         if reports.is_empty() {
             return;
         }
         let site = self.shared.site();
         let lost = lost(&reports);
+        let was_down = self.view.peers_down.clone();
         let mut changed = false;
         for report in reports {
             changed |= self.report(&site.tables, report);
         }
         if changed {
             self.republish(&lost);
+        }
+        for peer in &was_down - &self.view.peers_down {
+            self.watch_returned(now, &peer);
         }
     }
 
@@ -58,6 +63,15 @@ impl Control {
             Report::Lag { name, link: Link::Down } => {
                 tracing::warn!(lag = %name, "aggregation is down: no link of it is in use");
                 self.view.lags_up.remove(&name)
+            }
+            Report::Uplink(link) => {
+                match link {
+                    Link::Up => tracing::info!("this host is no longer alone on the underlay"),
+                    Link::Down => tracing::warn!("this host reaches nobody by its underlay"),
+                }
+                self.leases.set_uplink(link);
+                self.leases.tell_unusable(&self.shared.site().topology, &self.view);
+                false
             }
             // It was removed from the site meanwhile.
             Report::PeerDown { .. } | Report::PathMtu { .. } => false,
@@ -119,7 +133,8 @@ fn lost(reports: &[Report]) -> Vec<Scope> {
         Report::PeerUp { .. }
         | Report::PathMtu { .. }
         | Report::Conflict(_)
-        | Report::Lag { .. } => None,
+        | Report::Lag { .. }
+        | Report::Uplink(_) => None,
     });
     down.map(|name| Scope::Port(Name::of_peer(name))).collect()
 }

@@ -2,6 +2,7 @@
 
 use std::collections::BTreeSet;
 
+use bridge_model::compile::Link;
 use bridge_model::replicated::NodeId;
 use bridge_model::right::{Line, Rights, Table, Term};
 use bridge_model::types::Name;
@@ -10,7 +11,7 @@ use cluster::leases::Overview;
 use super::{Keeper, State};
 
 impl Keeper {
-    /// Whether aggregations that hosts share are better left to the others, now that this host reaches none of these
+    /// Whether the fabric is better left to the other gateways, now that this host reaches none of these
     /// `peers`; `is_dark`: no link to them has carrier.
     pub fn is_isolated<'a>(&self, peers: impl Iterator<Item = &'a Name>, is_dark: bool) -> bool {
         // Without a cluster nothing is known of others.
@@ -18,6 +19,11 @@ impl Keeper {
         // First: the lease thread needs the state.
         let overview = thread.overview();
         self.state.lock().is_isolated(&self.host, &overview, (peers, is_dark))
+    }
+
+    /// What has come of that, for [`tell_unusable`](Self::tell_unusable).
+    pub fn set_uplink(&self, uplink: Link) {
+        self.state.lock().uplink = uplink;
     }
 }
 

@@ -214,7 +214,17 @@ fn of_vlans_that_were_opened_those_are_left_out_that_another_host_has_got_since(
 fn a_trunk_whose_interface_is_not_there_is_as_bad_as_one_without_carrier() {
     let site = testing::shared(SITE, &["another"]).site();
 
-    assert_eq!(unusable(&site.topology, &site.view), BTreeSet::from(["gw".parse().unwrap()]));
+    let unusable = unusable(&site.topology, &site.view, Link::Up);
+
+    assert_eq!(unusable, BTreeSet::from(["gw".parse().unwrap()]));
+}
+
+#[test]
+fn so_is_the_trunk_of_a_host_that_reaches_nobody_by_its_underlay() {
+    let site = testing::shared(SITE, &["p0"]).site();
+    let count = |uplink| unusable(&site.topology, &site.view, uplink).len();
+
+    assert_eq!((count(Link::Up), count(Link::Down)), (0, 1));
 }
 
 #[test]

@@ -9,14 +9,15 @@ use bridge_model::types::Name;
 
 /// Gateway bridges that no trunk of this host leads to now, for want of its interface, of carrier there or of any way to the
 /// other hosts, or because its guard has shut it. Where a loop was cut another host would only close it again.
-pub(super) fn unusable(topology: &Topology, view: &HostView) -> BTreeSet<Name> {
+pub(super) fn unusable(topology: &Topology, view: &HostView, uplink: Link) -> BTreeSet<Name> {
     let is_up = |interface: &Name| {
         let interface = view.interface_id(interface).and_then(|id| view.interface(id));
         interface.is_some_and(|one| one.link == Link::Up)
     };
     let host = topology.hosts.get(&view.host);
     let mut ways = host.into_iter().flat_map(|host| &host.underlay).peekable();
-    let is_alone = ways.peek().is_some() && !ways.any(|link| is_up(&link.interface));
+    let is_dark = ways.peek().is_some() && !ways.any(|link| is_up(&link.interface));
+    let is_alone = is_dark || uplink == Link::Down;
     let mut usable: BTreeMap<&Name, bool> = BTreeMap::new();
     for trunk in topology.trunks.values() {
         let lag = topology.lag_of_trunk(trunk);

@@ -21,6 +21,7 @@ mod lags;
 mod passing;
 mod thread;
 mod timing;
+mod uplink;
 mod view;
 
 use std::collections::{BTreeMap, BTreeSet};
@@ -166,6 +167,8 @@ pub enum Report {
         /// What a trunk on it has for a link.
         link: Link,
     },
+    /// Down: this host reaches nobody by its underlay, and other gateways may. Up: that is over.
+    Uplink(Link),
 }
 
 /// What the thread is made of.

@@ -7,8 +7,7 @@ use std::time::Duration;
 
 use bridge_model::lacp::Hold;
 use bridge_model::types::{InterfaceId, Name, UnderlayId, VlanId};
-use bridge_model::underlay::{Action, Entry, Machine, NeighborLearner, PeerView};
-use bridge_model::wire::bfd::State;
+use bridge_model::underlay::{Action, Entry, Machine, NeighborLearner};
 use bridge_model::wire::ethernet::ADDRESSES_LEN;
 use cluster::inbox::Inbox;
 use fwd::counters::PortSlot;
@@ -22,6 +21,7 @@ use super::attention::Attention;
 use super::lags::{Lags, Outgoing};
 use super::passing::Passing;
 use super::timing::Lateness;
+use super::uplink::Uplink;
 use super::view::{Board, Conflict, ProtocolView, Statistics};
 use super::{Announcement, Facts, Order, Parts, Report};
 use crate::clock::Clock;
@@ -38,10 +38,6 @@ const NAP_BUSY: Duration = Duration::from_micros(50);
 const BATCH: usize = 256;
 /// Announcements of stations in one turn: some ten thousand a second.
 const ANNOUNCED: usize = 16;
-/// How long after its start a host waits for a peer to answer before it takes part in aggregations all the same.
-const PATIENCE: Duration = Duration::from_secs(10);
-/// Who has lost the others for so long knows whether they live.
-const CERTAIN: Duration = Duration::from_millis(100);
 /// How long partners of aggregations are given to send no more.
 const DRAIN: Duration = Duration::from_millis(500);
 /// How often the view is replaced.
@@ -75,12 +71,7 @@ pub(super) struct Thread {
     pub(super) lags: Lags,
     pub(super) passing: Passing,
     pub(super) leases: Arc<Keeper>,
-    /// Why nothing is to come by them for want of a way to the other hosts.
-    uplink: Option<Hold>,
-    /// Since when this host has reached nobody.
-    lost_since: Option<Duration>,
-    /// Another host has been reached since the start.
-    has_reached: bool,
+    uplink: Uplink,
     /// Why it is not to receive by aggregations that hosts share, as the control thread says.
     held: Option<Hold>,
     conflicts: Vec<Conflict>,
@@ -119,9 +110,7 @@ impl Thread {
             lags: Lags::default(),
             passing: Passing::default(),
             leases,
-            uplink: None,
-            lost_since: None,
-            has_reached: false,
+            uplink: Uplink::default(),
             held: None,
             conflicts: Vec::new(),
             statistics: Statistics::default(),
@@ -250,7 +239,7 @@ impl Thread {
         self.machine.configure(now, &self.facts.table, &self.links_up);
         self.act(now);
         self.lags.configure(now, &self.facts.lags, (self.live.lags(), &self.links));
-        self.uplink = self.uplink();
+        self.follow_uplink();
         self.lags.hold_shared(now, self.hold());
         self.act_for_lags(now);
         self.configure_passing(now);
@@ -262,39 +251,32 @@ impl Thread {
         self.facts.table.links.iter().map(|link| self.links.is_up(link.interface)).collect()
     }
 
-    /// Whether this host has an underlay and reaches nobody by it, who is there: not yet, or no more.
-    fn uplink(&mut self) -> Option<Hold> {
+    /// Looks at the way to the other hosts, and reports when it is lost or back. True if anything has changed.
+    fn follow_uplink(&mut self) -> bool {
         let links = &self.facts.table.links;
         let is_dark =
             !links.is_empty() && !links.iter().any(|link| self.links.is_up(link.interface));
-        let is_lost =
-            is_dark || !self.peers.is_empty() && !self.peers.values().any(|peer| peer.is_up());
-        let now = self.clock.now();
-        self.lost_since = is_lost.then(|| self.lost_since.unwrap_or(now));
-        if self.lost_since.is_some_and(|since| now >= since + CERTAIN)
-            && self.leases.is_isolated(self.peers.keys(), is_dark)
-        {
-            return Some(Hold::UplinkLost);
+        let (hold, link) = (self.uplink.hold(), self.uplink.link());
+        let peers = (&self.facts.table, &self.peers, &self.machine);
+        self.uplink.follow(self.clock.now(), is_dark, peers, &self.leases);
+        if link != self.uplink.link() {
+            self.report(Report::Uplink(self.uplink.link()));
         }
-        // A peer that is watched counts as up until it is known to be down. After a restart it drops what we
-        // send until both ends have agreed that we are back.
-        let answers = |peer: PeerView| peer.bfd.is_none_or(|session| session.state == State::Up);
-        self.has_reached |= self.clock.now() >= PATIENCE || self.machine.peers().any(answers);
-        (!self.has_reached && !self.peers.is_empty()).then_some(Hold::Starting)
+        hold != self.uplink.hold()
     }
 
     /// Why partners of aggregations that hosts share are to send by the others, if so.
     fn hold(&self) -> Option<Hold> {
-        self.uplink.or(self.held)
+        self.uplink.hold().or(self.held)
     }
 
     /// Notices links that went down or came up: their addresses are announced again.
     fn follow_links(&mut self) {
+        let has_changed = self.follow_uplink();
         if !self.lags.is_empty() {
             let now = self.clock.now();
             self.lags.follow_links(now, &self.links);
-            let uplink = self.uplink();
-            if std::mem::replace(&mut self.uplink, uplink) != uplink {
+            if has_changed {
                 self.lags.hold_shared(now, self.hold());
             }
             self.act_for_lags(now);

@@ -18,6 +18,7 @@ def run(report, pair):
     _missed(report, pair)
     _foreign(report, pair)
     _guest(report, pair)
+    _blackholed(report, pair)
 
 
 def _missed(report, pair):
@@ -94,6 +95,31 @@ def _foreign(report, pair):
 
 def _guest(report, pair):
     """A gateway that is cut off from the cluster has its tunnels and its guests still, and its trunk's link is up."""
+    with _own_guest(pair) as (name, asked, answers):
+        before = answers(0) and asked(0)
+        heal = pair.cut(name)
+        pair.gateways[name].wait_reason("LEASE_LOST")
+        report.check(f"{name} is cut off from the cluster: the segment reaches its silent guest", before and asked(1))
+        report.check("and the guest the segment", answers(1))
+        heal()
+
+
+def _blackholed(report, pair):
+    """A gateway has carrier on the underlay and reaches nobody. The other one has forgotten its guests when it takes over."""
+    with _own_guest(pair) as (name, asked, answers):
+        before = answers(0) and asked(0)
+        heir = pair.gateways[next(other for other in GATEWAYS if other != name)]
+        mend = pair.blackhole(name)
+        report.check(f"{name} has carrier on the underlay and reaches nobody: the other gateway takes over",
+                     wait_until(lambda: pair.holder() == heir.name, 20, 0.2), pair.gateways[name].log(10))
+        mend()
+        pair.settle()
+        report.check("the underlay is mended: the segment reaches its silent guest", before and asked(1))
+
+
+@contextlib.contextmanager
+def _own_guest(pair):
+    """The gateway that forwards, and whether a numbered frame of the server gets to its guest, and one back."""
     wait_until(pair.is_redundant, 30, 0.1)
     name = pair.holder()
     with contextlib.ExitStack() as stack:
@@ -111,9 +137,4 @@ def _guest(report, pair):
 
         def answers(number):
             return passes((GUEST, number), guest, server, numbered.frame(GUEST, number, None, SERVER))
-        before = asked(0) and answers(0)
-        heal = pair.cut(name)
-        pair.gateways[name].wait_reason("LEASE_LOST")
-        report.check(f"{name} is cut off from the cluster: the segment reaches its silent guest", before and asked(1))
-        report.check("and the guest the segment", answers(1))
-        heal()
+        yield name, asked, answers

@@ -284,6 +284,11 @@ class Pair:
         run("ip", "-n", self.segment, "link", "set", name, "down")
         return lambda: run("ip", "-n", self.segment, "link", "set", name, "up")
 
+    def blackhole(self, name):
+        """Off the underlay behind its cable, which keeps its carrier: only BFD can tell."""
+        run("ip", "-n", self.fabric.space, "link", "set", name, "nomaster")
+        return lambda: run("ip", "-n", self.fabric.space, "link", "set", name, "master", "segment")
+
     def isolate(self, name):
         """Off the underlay: no tunnel, while cluster and trunk are as before."""
         self.fabric.set_link(name, up=False)
