@@ -109,6 +109,8 @@ def _answered(report, network, watch, ping, vid):
     answer = watch.first("vm2", _reply, "out")
     others = [name for name in WEB if name != "vm2" and watch.seen(name, _reply)]
     frame = watch.first("uplink", _reply, "in")
+    # Each wire has a capture of its own, and that of the fabric may be the last to have it.
+    netns.wait_until(lambda: watch.envelopes("out", _reply)["gw-a"], 2)
     delivered = watch.envelopes("out", _reply)
     tunnelled = {name: len(found) for name, found in delivered.items()}
     only = {name: int(name == "gw-a") for name in tunnelled}
