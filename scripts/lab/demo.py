@@ -192,6 +192,7 @@ def _broadcasts(report, network):
 
         pinged = network.ping(name, "server1", wait=5)
         others = [machine for machine in WEB if machine != name]
+        watch.first(name, request, "out")  # the capture may be behind the ping
         asked = len(watch.seen(name, request, "out"))
         wanted = {leg: asked * (leg != host) for leg in watch.legs}
 
