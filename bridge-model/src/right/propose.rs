@@ -38,9 +38,7 @@ pub struct Wanted {
 /// for which the present one [is settled](super::Node::is_settled).
 ///
 /// Whoever forwards goes on (it is not revertive), and so does the backup that took over from one that
-/// fell. A part that somebody lost, or nobody has, goes to a member that has been steady for a while. An
-/// epoch with the same tables is proposed for a member that is condemned and steady again, since until
-/// then it could not take part, and for one that restarted.
+/// fell. A part that somebody lost, or nobody has, goes to a member that has been steady for a while.
 pub fn propose(present: Option<&Rights>, wanted: &Wanted) -> Result<Option<Term>, TooManyLines> {
     let old = present.map(Rights::term).cloned().unwrap_or_default();
     let members = wanted.members(&old);
@@ -52,12 +50,9 @@ pub fn propose(present: Option<&Rights>, wanted: &Wanted) -> Result<Option<Term>
         let segment = Segment::new(wanted, (&old, &members), place, candidates);
         segments.insert(name.clone(), Table::new(segment.lines(old.segments.get(name)))?);
     }
-    let re_arms = wanted.doubted.iter().any(|member| wanted.is_steady(*member));
     let (guards, passed_over) = (wanted.guards.clone(), BTreeSet::new());
     let next = Term { epoch: old.epoch.next(), guards, members, segments, passed_over };
-    let differs =
-        next.guards != old.guards || next.members != old.members || next.segments != old.segments;
-    Ok((differs || re_arms).then_some(next))
+    Ok(wanted.is_worth(&old, &next).then_some(next))
 }
 
 /// The term that follows when too few members are left to guard: each VID is for good the host's that
@@ -83,6 +78,19 @@ pub fn conclude(
 }
 
 impl Wanted {
+    /// Whether `next` is a reason for another epoch after `old`. The same tables are one for a member that can take part
+    /// again, and may not within an epoch: it has restarted, was condemned, or has given up a segment whose trunk is back.
+    pub fn is_worth(&self, old: &Term, next: &Term) -> bool {
+        let differs = next.guards != old.guards
+            || next.members != old.members
+            || next.segments != old.segments;
+        let is_back = |(member, view): (&NodeId, &PeerView)| {
+            let is_mended = view.claimed == old.epoch && !view.given_up.is_subset(&view.unusable);
+            view.is_steady && (is_mended || self.doubted.contains(member))
+        };
+        differs || self.view.iter().any(is_back)
+    }
+
     /// Guards and hosts with trunks, each with its run as far as it is known.
     fn members(&self, old: &Term) -> BTreeMap<NodeId, Incarnation> {
         let hosts = self.segments.values().flatten().map(|candidate| candidate.host);
@@ -91,10 +99,6 @@ impl Wanted {
             seen.max(old.members.get(&member).copied())
         };
         self.guards.iter().chain(hosts).filter_map(|member| Some((member, run(member)?))).collect()
-    }
-
-    fn is_steady(&self, member: NodeId) -> bool {
-        self.view.get(&member).is_some_and(|view| view.is_steady)
     }
 }
 

@@ -34,10 +34,16 @@ pub(crate) enum Fault {
     IsolateAndRestart,
     /// The last guard that a lease depends on answers late.
     IsolateAndPause,
+    /// The forwarder's trunk fails, and may come back.
+    TrunkOfForwarder,
+    /// The backup dies; then the forwarder's trunk fails and comes back.
+    TrunkOfLast,
+    /// Both trunks fail, and one of them comes back.
+    BothTrunks,
 }
 
 impl Fault {
-    pub(crate) const ALL: [Self; 19] = [
+    pub(crate) const ALL: [Self; 22] = [
         Self::None,
         Self::CrashForwarder,
         Self::CrashBackup,
@@ -57,6 +63,9 @@ impl Fault {
         Self::Mixture,
         Self::IsolateAndRestart,
         Self::IsolateAndPause,
+        Self::TrunkOfForwarder,
+        Self::TrunkOfLast,
+        Self::BothTrunks,
     ];
 
     /// Whether another host has to take over, and fast.
@@ -68,6 +77,7 @@ impl Fault {
                 | Self::DeafForwarder
                 | Self::MuteForwarder
                 | Self::RestartForwarder
+                | Self::TrunkOfForwarder
         )
     }
 }
@@ -85,6 +95,8 @@ pub(crate) struct Plan {
     pub(crate) crash: Option<(u64, Option<u64>)>,
     /// Who does not run, and when.
     pub(crate) pause: Option<(u64, Range<u64>)>,
+    /// Whose trunk does not work, and when.
+    pub(crate) trunks: Vec<(u64, Range<u64>)>,
     /// Packets lost, of 1000, until [`Self::loss`] falls to what every network has.
     loss: u64,
     /// When too few members are left to guard. From then on member 1 is to forward everything, for good.
@@ -116,7 +128,7 @@ impl Plan {
         let back = begin + random.between(2 * MS, 300 * MS);
         let crash = match fault {
             Fault::CrashForwarder => Some((1, None)),
-            Fault::CrashBackup => Some((2, None)),
+            Fault::CrashBackup | Fault::TrunkOfLast => Some((2, None)),
             Fault::CrashWitness => Some((3, None)),
             Fault::RestartForwarder => Some((1, Some(back))),
             Fault::RestartWitness => Some((3, Some(back))),
@@ -141,7 +153,24 @@ impl Plan {
             _ => random.pick(&[0, 0, 0, LEAST_LOSS]),
         };
         let heal = if heals { heal } else { u64::MAX };
-        Self { begin, heal, cut, crash, pause, loss, retire: None }
+        let trunks = Self::trunks(fault, begin..back, random);
+        Self { begin, heal, cut, crash, pause, trunks, loss, retire: None }
+    }
+
+    fn trunks(fault: Fault, flap: Range<u64>, random: &mut Random) -> Vec<(u64, Range<u64>)> {
+        let later = |random: &mut Random| {
+            let by = random.below(200 * MS);
+            flap.start + by..flap.end + by
+        };
+        match fault {
+            Fault::TrunkOfForwarder => vec![(1, flap.start..random.pick(&[flap.end, u64::MAX]))],
+            Fault::TrunkOfLast => vec![(1, later(random))],
+            Fault::BothTrunks => {
+                let returns = random.between(1, 3);
+                vec![(returns, later(random)), (3 - returns, later(random).start..u64::MAX)]
+            }
+            _ => Vec::new(),
+        }
     }
 
     /// Whether a packet gets through at this time, but for loss.
@@ -161,9 +190,15 @@ impl Plan {
         self.heal.min(back) > self.begin + time
     }
 
+    /// Whether the network works again in the end. One gateway has a trunk and a majority then, whatever else is broken.
+    pub(crate) fn heals(&self) -> bool {
+        self.cut.is_empty() || self.heal != u64::MAX
+    }
+
     /// Whether everything works again in the end.
     pub(crate) fn ends(&self) -> bool {
-        (self.cut.is_empty() || self.heal != u64::MAX)
+        self.heals()
             && self.crash.is_none_or(|(_, back)| back.is_some())
+            && self.trunks.iter().all(|(_, down)| down.end != u64::MAX)
     }
 }

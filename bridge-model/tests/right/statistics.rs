@@ -61,11 +61,13 @@ fn class(fault: Fault, has_log: bool) {
         lasting += usize::from(plan.outlasts(TAKEOVER));
         gaps.push(world.gap(10, BEGIN, END));
         epochs += world.epoch().0 - 1;
-        if has_log && plan.ends() {
+        if has_log && plan.heals() {
+            // Without a backup, a lease that a lost packet breaks comes back by a new term.
+            let longest = if plan.ends() { 45 * MS } else { 250 * MS };
             for vid in VIDS {
                 let gap = world.gap(vid, END - 300 * MS, END);
                 assert!(
-                    gap <= 45 * MS,
+                    gap <= longest,
                     "{fault:?} seed {seed}: VID {vid} has no forwarder for {gap} ns"
                 );
             }

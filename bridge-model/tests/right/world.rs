@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet, BinaryHeap};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bridge_model::compile::Link;
 use bridge_model::replicated::NodeId;
 use bridge_model::right::{
     Action, Candidate, Epoch, Event, GateId, GuardSet, Incarnation, Line, Node, Pulse, Readiness,
@@ -83,6 +84,8 @@ enum Happening {
     Switches(usize, Epoch),
     Crashes,
     Starts,
+    /// Its trunk loses its carrier, or has it again.
+    Trunk(Link),
     /// Looks whether a change should be proposed, and catches up with the log.
     Looks,
 }
@@ -221,6 +224,10 @@ impl World {
                 world.push(back, member, None, Happening::Starts);
             }
         }
+        for (member, down) in world.plan.trunks.clone() {
+            world.push(down.start, member, None, Happening::Trunk(Link::Down));
+            world.push(down.end, member, None, Happening::Trunk(Link::Up));
+        }
         world
     }
 
@@ -291,6 +298,10 @@ impl World {
                 self.judge(now, member);
             }
             Happening::Starts => self.start(now, member),
+            Happening::Trunk(link) => {
+                let unusable = (link == Link::Down).then(segment).into_iter().collect();
+                self.handle(now, member, Event::Unusable(unusable));
+            }
             Happening::Looks => self.look(now, member),
         }
     }

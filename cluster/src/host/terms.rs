@@ -76,11 +76,7 @@ pub(super) fn next_term(state: &Replicated, overview: &Overview) -> Option<Term>
         Some((name.clone(), Table::new(lines).ok()?))
     };
     let term = Term { segments: next.segments.iter().filter_map(table).collect(), ..next };
-    let differs = old.is_none_or(|old| {
-        old.guards != term.guards || old.members != term.members || old.segments != term.segments
-    });
-    let re_arms = wanted.doubted.iter().copied().any(is_steady);
-    (differs || re_arms).then_some(term)
+    old.is_none_or(|old| wanted.is_worth(old, &term)).then_some(term)
 }
 
 fn wanted(state: &Replicated, overview: &Overview, guards: GuardSet) -> Wanted {

@@ -17,15 +17,16 @@ from . import (aggregation, badinput, cluster, cluster_access, cluster_links, cl
                guide, lengths, loops, overlay_bfd, overlay_foreign, overlay_matrix, overlay_moves,
                overlay_mtu, overlay_refused, overlay_transfer, overlay_trunks, overlay_underlay,
                overlay_wire, redundancy_bundled, redundancy_dpdk, redundancy_guard, redundancy_hostile, redundancy_joined,
-               redundancy_figures, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_replaced, redundancy_ring,
-               redundancy_shared, reserved, scale, tags, taps)
+               redundancy_figures, redundancy_last, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_replaced,
+               redundancy_ring, redundancy_shared, reserved, scale, tags, taps)
 
 PARTS = {module.__name__.rpartition(".")[2]: module for module in (
     tags, reserved, loops, aggregation, taps, lengths, scale, badinput, crash, overlay_wire, overlay_refused,
     overlay_moves, overlay_foreign, overlay_mtu, overlay_underlay, overlay_bfd, overlay_trunks,
     overlay_transfer, overlay_matrix, cluster, cluster_macs, cluster_trouble, cluster_access, guide,
     cluster_links, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_bundled, redundancy_ring,
-    redundancy_figures, redundancy_shared, redundancy_joined, redundancy_replaced, redundancy_guard, redundancy_dpdk, redundancy_hostile)}
+    redundancy_figures, redundancy_shared, redundancy_joined, redundancy_replaced, redundancy_guard, redundancy_dpdk, redundancy_hostile,
+    redundancy_last)}
 # How often a part may be run again.
 AGAIN = 2
 # Only when they are named.

@@ -280,9 +280,12 @@ class Pair:
         return lambda: None
 
     def unplug(self, name):
-        """Its trunk has no carrier."""
-        run("ip", "-n", self.segment, "link", "set", name, "down")
-        return lambda: run("ip", "-n", self.segment, "link", "set", name, "up")
+        """Its trunks have no carrier."""
+        def carrier(state):
+            for switch in self.cables().values():
+                run("ip", "-n", switch, "link", "set", name, state)
+        carrier("down")
+        return lambda: carrier("up")
 
     def blackhole(self, name):
         """Off the underlay behind its cable, which keeps its carrier: only BFD can tell."""
