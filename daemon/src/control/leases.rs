@@ -1,5 +1,6 @@
 //! Leases: which VLANs this host forwards changes without a change of the site.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bridge_model::compile::Leases;
@@ -9,7 +10,7 @@ use fwd_worker::{Progress, WorkerHandle};
 
 use super::Control;
 use crate::convergence::Takeover;
-use crate::leases::Vids;
+use crate::leases::{Vids, add};
 
 /// A worker that does not turn for so long is not waited for: see `diagnosis`.
 const PATIENCE: Duration = Duration::from_secs(1);
@@ -20,11 +21,29 @@ pub(super) struct Opening {
     /// Since when, and how far each worker was then. What another host forwarded last may still wait in a queue of
     /// ours: it has to be passed on by the old tables, and not by the trunk that is about to open.
     waits: Option<(Duration, Vec<Progress>)>,
+    /// Gateway bridges that this host has had no trunk to in the running epoch. Their VIDs stay in the tables, shut
+    /// until the next one.
+    given_up: BTreeSet<Name>,
 }
 
 impl Opening {
     pub(super) const fn is_under_way(&self) -> bool {
         self.waits.is_some()
+    }
+
+    /// The VIDs that `host` forwards by the leases `after` and did not by those `before`.
+    fn follow(&mut self, host: &Name, before: Option<&Leases>, after: Option<&Leases>) -> Vids {
+        let mut opened = opened(before, after);
+        let Some(after) = after else { return opened };
+        if before.is_none_or(|before| before.rights.epoch() != after.rights.epoch()) {
+            let given_up = std::mem::take(&mut self.given_up);
+            let mut regained = after.open.clone();
+            regained.retain(|gateway, _| given_up.contains(gateway));
+            add(&mut opened, &regained);
+        }
+        let stranded = after.stranded.iter().filter(|(_, one)| one == host);
+        self.given_up.extend(stranded.map(|(gateway, _)| gateway.clone()));
+        opened
     }
 }
 
@@ -68,7 +87,8 @@ impl Control {
         let fallen = leases.as_ref().filter(|leases| leases.fallen.contains(&self.view.host));
         let lost =
             fallen.map(|now| opened(Some(now), self.view.leases.as_ref())).unwrap_or_default();
-        let opened = opened(self.view.leases.as_ref(), leases.as_ref());
+        let opened =
+            self.opening.follow(&self.view.host, self.view.leases.as_ref(), leases.as_ref());
         if let Some(leases) = &leases {
             let vids: usize = leases.open.values().map(VlanSet::len).sum();
             let epoch = leases.rights.epoch();
@@ -104,4 +124,34 @@ fn opened(before: Option<&Leases>, after: Option<&Leases>) -> Vids {
         (!vids.is_empty()).then(|| (gateway.clone(), vids))
     };
     after.open.iter().filter_map(new).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bridge_model::right::{Epoch, Rights, Term};
+    use bridge_model::types::VlanId;
+
+    use super::*;
+
+    #[test]
+    fn vlans_that_a_host_gave_up_with_its_trunk_are_new_to_it_in_the_next_epoch() {
+        let [host, gateway]: [Name; 2] = ["gw-a", "gw"].map(|name| name.parse().unwrap());
+        let open = Vids::from([(gateway.clone(), VlanId::new(10).into_iter().collect())]);
+        let leases = |epoch, is_stranded: bool| Leases {
+            rights: Arc::new(Rights::new(Term { epoch: Epoch(epoch), ..Term::default() }, None)),
+            open: open.clone(),
+            stranded: is_stranded.then(|| (gateway.clone(), host.clone())).into_iter().collect(),
+            ..Leases::none()
+        };
+        let steps = [(7, false), (7, true), (7, false), (8, false), (9, false)];
+        let steps = steps.map(|(epoch, is_stranded)| leases(epoch, is_stranded));
+        let mut opening = Opening::default();
+
+        let opened = steps.windows(2).map(|two| opening.follow(&host, two.first(), two.last()));
+
+        let none = Vids::new;
+        assert_eq!(opened.collect::<Vec<_>>(), [none(), none(), open, none()]);
+    }
 }

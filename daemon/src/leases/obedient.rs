@@ -49,7 +49,8 @@ impl Gates for Obedient {
             // Whoever has just started has missed how it came to these rights.
             let follows = rights.filter(|_| state.rights.is_some());
             let new = follows.and_then(|rights| Passing::new(rights, &state.replaced));
-            state.passing = new.map(|new| new.begin(state.looked, self.keeper.ticks_per_second));
+            let (me, per_second) = (state.member(&self.keeper.host), self.keeper.ticks_per_second);
+            state.passing = new.map(|new| new.begin(me, state.looked, per_second));
             state.replaced.clear();
         }
         state.rights = rights.cloned();

@@ -33,6 +33,9 @@ const SETTLE: Duration = Duration::from_millis(20);
 const FOLLOW: Duration = Duration::from_millis(60);
 /// For how long the old host sends on what it still gets.
 const LINGER: Duration = Duration::from_secs(2);
+/// How much longer others take that for frames of the segment. Were they the first to stop, they would take the sender
+/// of the last one for a guest of the old host, and lose it until it speaks again.
+const LATE: Duration = Duration::from_millis(500);
 /// How long the heir of a dead host waits for the right to forward, so that one set of tables does for the death and for
 /// the takeover: by then it has that right, or will not have it soon.
 const HEIR: Duration = Duration::from_millis(10);
@@ -68,8 +71,12 @@ impl Passing {
         (!new.vids.is_empty()).then_some(new)
     }
 
-    pub(super) fn begin(self, now: u64, ticks_per_second: u64) -> Self {
-        Self { begin: now, end: now + ticks(LINGER, ticks_per_second), ..self }
+    /// As the member `me` sees it from `now` on.
+    pub(super) fn begin(self, me: Option<NodeId>, now: u64, ticks_per_second: u64) -> Self {
+        let takes_part =
+            me.is_some_and(|me| self.leavers.contains(&me) || self.heirs.contains(&me));
+        let lasts = if takes_part { LINGER } else { LINGER + LATE };
+        Self { begin: now, end: now + ticks(lasts, ticks_per_second), ..self }
     }
 }
 

@@ -263,3 +263,15 @@ fn a_host_that_gets_the_interface_of_its_trunk_by_a_restart_starts_without_the_r
 
     assert!(keeper.is_replaceable(&keeper.leases(None).unwrap(), &site.topology, &site.view));
 }
+
+#[test]
+fn the_old_host_of_a_planned_move_stops_before_others_stop_to_take_its_word() {
+    let before = Term::clone(rights(6, true).term());
+    let lines = BTreeMap::from([(vid(10), Line { designated: THERE, backup: None })]);
+    let segments = BTreeMap::from([("gw".parse().unwrap(), Table::new(lines).unwrap())]);
+    let after = Term { epoch: right::Epoch(7), segments, ..before.clone() };
+    let rights = Rights::new(after, Some(before));
+    let end = |me| Passing::new(&rights, &BTreeSet::new()).unwrap().begin(Some(me), 0, 1000).end;
+
+    assert!(end(HERE) + 100 < end(NodeId(4)), "by more than a term takes to reach all hosts");
+}
