@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 
 use bridge_model::compile::Link;
 use bridge_model::replicated::NodeId;
-use bridge_model::right::{Line, Rights, Table, Term};
+use bridge_model::right::{Rights, Term};
 use bridge_model::types::Name;
 use cluster::leases::Overview;
 
@@ -39,19 +39,27 @@ impl State {
             // It does not hear the guards, either.
             return true;
         }
-        let tables = rights.into_iter().flat_map(|term| term.segments.values());
-        let holders = tables.flat_map(Table::lines).flat_map(|line| Line::holders(*line));
-        let mut gateways: BTreeSet<NodeId> = holders.collect();
+        // Each other gateway with the place of each segment that it has a part in.
+        let tables = (0_u16..).zip(rights.into_iter().flat_map(|term| term.segments.values()));
+        let parts = tables.flat_map(|(place, table)| {
+            table.lines().iter().flat_map(|line| line.holders()).map(move |holder| (holder, place))
+        });
+        let mut parts: BTreeSet<(NodeId, u16)> = parts.collect();
         if rights.is_none() {
-            gateways.extend(overview.view.keys());
+            parts.extend(overview.view.keys().map(|member| (*member, 0)));
         }
         let me = self.member(host);
-        gateways.retain(|gateway| Some(*gateway) != me);
-        let is_alive =
-            |gateway: &NodeId| overview.view.get(gateway).is_some_and(|one| one.is_alive);
-        let is_gateway = |peer: &Name| self.member(peer).is_some_and(|id| gateways.contains(&id));
+        parts.retain(|(gateway, _)| Some(*gateway) != me);
+        let goes_on = |(gateway, place): &(NodeId, u16)| {
+            // When all have stopped for each other's sake, the one with the least number begins again.
+            let is_first = self.uplink == Link::Down && Some(*gateway) < me;
+            let view = overview.view.get(gateway);
+            view.is_some_and(|view| view.is_alive && (is_first || !view.unusable.contains(place)))
+        };
+        let is_gateway =
+            |peer: &Name| parts.iter().any(|(gateway, _)| Some(*gateway) == self.member(peer));
         // Of gateways alone that do not reach each other, each is as cut off as the others: all go on.
-        gateways.iter().any(is_alive) && (is_dark || peers.any(|peer| !is_gateway(peer)))
+        parts.iter().any(goes_on) && (is_dark || peers.any(|peer| !is_gateway(peer)))
     }
 }
 
@@ -60,7 +68,7 @@ mod tests {
     use std::sync::Arc;
     use std::time::Duration;
 
-    use bridge_model::right::{Epoch, Flags, GuardSet, Incarnation, PeerView};
+    use bridge_model::right::{Epoch, Flags, GuardSet, Incarnation, Line, PeerView, Table};
     use bridge_model::types::VlanId;
 
     use super::*;
@@ -69,8 +77,8 @@ mod tests {
         name.parse().unwrap()
     }
 
-    /// How `a` sees it, with `b` for the same VLAN and a witness.
-    fn is_isolated(b_lives: bool, hears_guards: bool, peers: &[&str], is_dark: bool) -> bool {
+    /// Gateways `a` and `b` for one VLAN, and a witness: all are well.
+    fn trio() -> (State, Overview) {
         let line = Line { designated: NodeId(1), backup: Some(NodeId(2)) };
         let table = Table::new([(VlanId::new(10).unwrap(), line)]).unwrap();
         let guards = GuardSet::new([1, 2, 3].map(NodeId)).unwrap();
@@ -81,23 +89,26 @@ mod tests {
             rights: Some(Arc::new(Rights::new(term, None))),
             ..State::default()
         };
-        let seen = |is_alive| PeerView {
+        let seen = PeerView {
             incarnation: Incarnation(1),
             silence: Duration::ZERO,
-            is_steady: is_alive,
-            is_alive,
+            is_steady: true,
+            is_alive: true,
             claimed: Epoch(1),
             flags: Flags::default(),
             given_up: BTreeSet::new(),
             unusable: BTreeSet::new(),
             lags: Vec::new(),
         };
-        let view = [(1, true), (2, b_lives), (3, true)];
-        let overview = Overview {
-            view: view.map(|(id, lives)| (NodeId(id), seen(lives))).into(),
-            lease: hears_guards.then_some(Duration::from_millis(20)),
-            ..Overview::default()
-        };
+        let view = [1, 2, 3].map(|id| (NodeId(id), seen.clone())).into();
+        (state, Overview { view, lease: Some(Duration::from_millis(20)), ..Overview::default() })
+    }
+
+    /// How `a` sees it.
+    fn is_isolated(b_lives: bool, hears_guards: bool, peers: &[&str], is_dark: bool) -> bool {
+        let (state, mut overview) = trio();
+        overview.view.get_mut(&NodeId(2)).unwrap().is_alive = b_lives;
+        overview.lease = overview.lease.filter(|_| hears_guards);
         let peers: Vec<Name> = peers.iter().map(|peer| name(peer)).collect();
         state.is_isolated(&name("a"), &overview, (peers.iter(), is_dark))
     }
@@ -112,5 +123,17 @@ mod tests {
         }
         assert!(!is_isolated(true, true, &["b"], false), "b has lost a as well");
         assert!(is_isolated(true, true, &["b"], true), "the cable of a is out");
+    }
+
+    #[test]
+    fn of_gateways_that_have_all_lost_the_underlay_one_goes_on() {
+        let (mut state, mut overview) = trio();
+        overview.view.values_mut().for_each(|view| view.unusable = [0].into());
+        let mut is_isolated = |host, uplink| {
+            state.uplink = uplink;
+            state.is_isolated(&name(host), &overview, ([].iter(), true))
+        };
+        assert!(!is_isolated("a", Link::Up) && !is_isolated("b", Link::Up), "who notices last");
+        assert!(!is_isolated("a", Link::Down) && is_isolated("b", Link::Down), "both at once");
     }
 }

@@ -14,10 +14,6 @@ pub(super) fn unusable(topology: &Topology, view: &HostView, uplink: Link) -> BT
         let interface = view.interface_id(interface).and_then(|id| view.interface(id));
         interface.is_some_and(|one| one.link == Link::Up)
     };
-    let host = topology.hosts.get(&view.host);
-    let mut ways = host.into_iter().flat_map(|host| &host.underlay).peekable();
-    let is_dark = ways.peek().is_some() && !ways.any(|link| is_up(&link.interface));
-    let is_alone = is_dark || uplink == Link::Down;
     let mut usable: BTreeMap<&Name, bool> = BTreeMap::new();
     for trunk in topology.trunks.values() {
         let lag = topology.lag_of_trunk(trunk);
@@ -27,7 +23,7 @@ pub(super) fn unusable(topology: &Topology, view: &HostView, uplink: Link) -> BT
             *usable.entry(&trunk.gateway_bridge).or_default() |= trunk.admin.is_up()
                 && is_up(&link.interface)
                 && is_aggregated
-                && !is_alone
+                && uplink == Link::Up
                 && shut != Some(DropReason::GuardShut);
         }
     }

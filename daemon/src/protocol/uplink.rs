@@ -23,6 +23,7 @@ const CERTAIN: Duration = Duration::from_millis(100);
 #[derive(Debug, Default)]
 pub(super) struct Uplink {
     hold: Option<Hold>,
+    link: Link,
     /// Since when this host has reached nobody.
     lost_since: Option<Duration>,
     /// Another host has been reached since the start.
@@ -36,8 +37,8 @@ impl Uplink {
     }
 
     /// Down if other gateways are to forward in the place of this one.
-    pub(super) fn link(&self) -> Link {
-        if self.hold == Some(Hold::UplinkLost) { Link::Down } else { Link::Up }
+    pub(super) const fn link(&self) -> Link {
+        self.link
     }
 
     /// Looks again; `is_dark`: no link of the underlay has carrier.
@@ -56,7 +57,10 @@ impl Uplink {
         let is_lost = is_dark || telling.clone().next().is_some() && telling.clone().all(is_down);
         self.lost_since = is_lost.then(|| self.lost_since.unwrap_or(now));
         let is_certain = self.lost_since.is_some_and(|since| now >= since + CERTAIN);
-        if is_certain && leases.is_isolated(telling, is_dark) {
+        // A cable that is out is far more often this host's own trouble than the death of the host at its other end.
+        let is_isolated = (is_certain || is_dark) && leases.is_isolated(telling, is_dark);
+        self.link = if is_isolated { Link::Down } else { Link::Up };
+        if is_isolated && is_certain {
             self.hold = Some(Hold::UplinkLost);
             return;
         }

@@ -19,6 +19,11 @@ def run(report, pair):
     _foreign(report, pair)
     _guest(report, pair)
     _blackholed(report, pair)
+    _dark(report, pair)
+
+
+def _announces(station):
+    return lambda frame: frame.ethertype == _RARP and frame.source == numbered.address(station)
 
 
 def _missed(report, pair):
@@ -30,9 +35,6 @@ def _missed(report, pair):
 
     def learning(state):
         execute("bridge", "-n", pair.segment, "link", "set", "dev", name, "learning", state)
-
-    def announces(station):
-        return lambda frame: frame.ethertype == _RARP and frame.source == numbered.address(station)
 
     def outcome():
         return pair.gateways[name].json("status", check=False)["convergence"]["takeovers"][0].get("outcome")
@@ -50,13 +52,13 @@ def _missed(report, pair):
         learning("off")
         heal = pair.cut(old)
         report.check(f"case 67: {name} takes over and announces a silent station",
-                     trunk.recorder.wait(announces(SILENT), 10))
+                     trunk.recorder.wait(_announces(SILENT), 10))
         learning("on")
         machine.send(numbered.frame(DOUBLED, 0))
         server.send(numbered.frame(DOUBLED, 0, VID))
         report.check("the switch has missed that, and frames get to the station all the same", wait_until(arrives, 10))
         seen = wait_until(outcome, 10, 0.1) and outcome()
-        counts = [sum(map(announces(station), trunk.recorder.since())) for station in (SILENT, UNWANTED)]
+        counts = [sum(map(_announces(station), trunk.recorder.since())) for station in (SILENT, UNWANTED)]
         report.check("it was announced until a frame came for it: twice, and three times one that nobody sends to",
                      counts == [2, 3], counts)
         report.check("status says that one station was reached, and counts a frame that came from both sides",
@@ -112,16 +114,38 @@ def _blackholed(report, pair):
         mend = pair.blackhole(name)
         report.check(f"{name} has carrier on the underlay and reaches nobody: the other gateway takes over",
                      wait_until(lambda: pair.holder() == heir.name, 20, 0.2), pair.gateways[name].log(10))
+        has_forgotten = heir.wait_peers(name, state="STATE_DOWN", seconds=20)
+        with contextlib.closing(Port(pair.segment, heir.name)) as trunk:
+            mend()
+            pair.settle()
+            report.check("the underlay is mended: its silent guest is announced, and the segment reaches it",
+                         before and has_forgotten and trunk.recorder.wait(_announces(GUEST), 5) and asked(1))
+
+
+def _dark(report, pair):
+    """The underlay's switch dies. No gateway is better off than another, and they have guests of their own."""
+    wait_until(pair.is_redundant, 30, 0.1)
+    mends = [pair.isolate(name) for name in GATEWAYS]
+    for name, other in (GATEWAYS, GATEWAYS[::-1]):
+        pair.gateways[name].wait_peers(other, state="STATE_DOWN", seconds=20)
+    name = pair.holder()
+    if report.check("no gateway has carrier on the underlay: one forwards all the same", name):
+        with _guest_of(pair, name) as (_, asked, answers):
+            report.check("between the segment and its own guest", answers(2) and asked(2))
+    for mend in mends:
         mend()
-        pair.settle()
-        report.check("the underlay is mended: the segment reaches its silent guest", before and asked(1))
+    pair.settle()
+
+
+def _own_guest(pair):
+    """Of the gateway that forwards."""
+    wait_until(pair.is_redundant, 30, 0.1)
+    return _guest_of(pair, pair.holder())
 
 
 @contextlib.contextmanager
-def _own_guest(pair):
-    """The gateway that forwards, and whether a numbered frame of the server gets to its guest, and one back."""
-    wait_until(pair.is_redundant, 30, 0.1)
-    name = pair.holder()
+def _guest_of(pair, name):
+    """A gateway, and whether a numbered frame of the server gets to its guest, and one back."""
     with contextlib.ExitStack() as stack:
         guest, server = (stack.enter_context(contextlib.closing(Port(pair.stations, device)))
                          for device in (name, "server"))
