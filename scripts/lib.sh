@@ -59,10 +59,13 @@ need_packages() {
     if ((EUID != 0)); then
         die "missing packages. As root, run: apt-get install --no-install-recommends ${missing[*]}"
     fi
-    note "installing: ${missing[*]}"
+    note "installing, which may take some minutes: ${missing[*]}"
     export DEBIAN_FRONTEND=noninteractive
     apt-get update -qq >&2
-    without_services apt-get install -y -qq --no-install-recommends "${missing[@]}" >&2
+    # Some hundred lines, which matter only when it fails.
+    local said
+    said=$(without_services apt-get install -y -qq --no-install-recommends "${missing[@]}" 2>&1) ||
+        die "apt-get install has failed:"$'\n'"$(tail -n 30 <<<"$said")"
 }
 
 # Runs a command that installs packages; what they bring for the system to run is not started.
