@@ -206,7 +206,10 @@ fn notes(site: &SiteView, list: &mut Vec<Condition>) {
             }
             Note::TooNarrowForIpv6 { bridge, .. } => (Reason::PathMtu, format!("bridges/{bridge}")),
         };
-        list.push(Condition::new(reason, object, note.to_string()));
+        // A condition is shown behind its object's name.
+        let said = note.to_string();
+        let said = said.strip_prefix(&format!("{object}: ")).unwrap_or(&said).to_owned();
+        list.push(Condition::new(reason, object, said));
     }
 }
 

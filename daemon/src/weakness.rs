@@ -6,7 +6,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use bridge_model::replicated::{ClusterId, MemberRole, Members, NodeId, Replicated, Waiting, Way};
 use bridge_model::right::{Epoch, Incarnation, PeerView, Rights};
 use bridge_model::topology::{GatewayBridge, VlanSet};
-use bridge_model::types::{Name, Revision};
+use bridge_model::types::{Name, Revision, VlanId};
 
 /// How the members look from here.
 pub type View = BTreeMap<NodeId, PeerView>;
@@ -136,6 +136,9 @@ fn points(
         let needed = state.indispensable(&ways);
         let what = match (hosts.len(), &few) {
             _ if stopped.contains(vid) || hosts.is_empty() => continue,
+            (1, Some(few)) if is_leased(state, gateway, vid) => {
+                format!("{}, or if {few}", only(&ways))
+            }
             (1, _) => only(&ways),
             _ if !needed.is_empty() => {
                 let names: Vec<&str> = needed.into_iter().map(Name::as_str).collect();
@@ -147,6 +150,14 @@ fn points(
         points.entry(what).or_default().insert(vid);
     }
     points.into_iter().map(|(what, vids)| (what, vids.into_iter().collect())).collect()
+}
+
+/// Whether a VLAN stops when too few guards answer: it does on the last of several hosts, too.
+fn is_leased(state: &Replicated, gateway: &GatewayBridge, vid: VlanId) -> bool {
+    state.rights.as_deref().is_some_and(|rights| {
+        let line = rights.term().segments.get(&gateway.name).and_then(|table| table.line(vid));
+        line.is_some_and(|line| rights.needs_lease(line))
+    })
 }
 
 /// The failures that cut VLANs of one host.
@@ -186,7 +197,6 @@ mod tests {
     use bridge_model::replicated::{Drain, Member, WallTime};
     use bridge_model::right::{Flags, GuardSet, Line, Table, Term};
     use bridge_model::site;
-    use bridge_model::types::VlanId;
 
     use super::*;
 
@@ -264,6 +274,25 @@ vlanLinks:
     }
 
     #[test]
+    fn the_last_gateway_depends_on_the_witness_unless_it_has_always_been_the_only_one() {
+        let mut state = state();
+        let before = state.rights.as_deref().unwrap().term().clone();
+        let lines =
+            [(10, Line { designated: NodeId(1), backup: None }), (20, Line::alone(NodeId(1)))];
+        let table = Table::new(lines.map(|(vid, line)| (VlanId::new(vid).unwrap(), line))).unwrap();
+        let segments = [("gw".parse().unwrap(), table)].into();
+        let term = Term { epoch: Epoch(2), segments, ..before.clone() };
+        state.rights = Some(Arc::new(Rights::new(term, Some(before))));
+        let missing = Missing { silent: vec!["gw-2".parse().unwrap()], ..Missing::default() };
+
+        assert_eq!(
+            of(&state, &view(&[1, 3]), &missing).weak[0].1,
+            "VLAN 20 stops if host gw-1 or its trunk t1 fails; VLAN 10 stops if host gw-1 or its trunk t1 fails, \
+             or if gw-1 or gw-3 fails: 2 of 3 guards answer"
+        );
+    }
+
+    #[test]
     fn a_guard_that_has_restarted_counts_from_the_term_that_names_its_run() {
         let mut restarted = view(&[1, 2, 3]);
         restarted.get_mut(&NodeId(3)).unwrap().incarnation = Incarnation(2);
@@ -297,6 +326,8 @@ vlanLinks:
         state.drained.insert(NodeId(2), drain.clone());
         let one = "VLAN 20 waits for host gw-1|VLAN 10 waits for host gw-1, or for `sluice undrain` of gw-2";
         assert_eq!(told(&state, &["gw-1"]), one);
+        let away = "VLAN 10 waits for host gw-1, or for a start and `sluice undrain` of gw-2";
+        assert!(told(&state, &["gw-1", "gw-2"]).ends_with(away));
         state.drained.insert(NodeId(1), drain);
         let both = "VLAN 20 waits for `sluice undrain` of gw-1|VLAN 10 waits for `sluice undrain` of gw-1 or gw-2";
         assert_eq!(told(&state, &[]), both);

@@ -20,6 +20,8 @@ pub struct Waiting {
     pub drained: BTreeSet<Name>,
     /// Any of these would, if a trunk of it worked.
     pub stranded: BTreeSet<Name>,
+    /// Any of these would, if it were there and called back.
+    pub away: BTreeSet<Name>,
     /// Which.
     pub vids: VlanSet,
 }
@@ -34,6 +36,7 @@ impl fmt::Display for Waiting {
             ("host", &self.hosts),
             ("`sluice undrain` of", &self.drained),
             ("a working trunk on", &self.stranded),
+            ("a start and `sluice undrain` of", &self.away),
         ];
         let ways = ways.iter().filter(|(_, hosts)| !hosts.is_empty());
         let ways: Vec<String> =
@@ -75,18 +78,20 @@ impl Replicated {
         }
         let found = waiting.into_iter().map(|((gateway, hosts), vids)| {
             let hosts = hosts.into_iter().cloned();
-            let (there, hosts): (BTreeSet<_>, _) = hosts.partition(|host| works(host));
+            let (there, gone): (BTreeSet<_>, BTreeSet<_>) = hosts.partition(|host| works(host));
             // A host that is drained leaves a shared aggregation, whatever its cable is like.
             let is_kept_out =
                 |host: &Name| vids.iter().all(|vid| self.is_kept_out((gateway, *vid), host));
             let (stranded, drained) = there
                 .into_iter()
                 .partition(|host| stranded.contains(&(gateway, host)) && !is_kept_out(host));
+            let (away, hosts) = gone.into_iter().partition(is_kept_out);
             Waiting {
                 gateway: gateway.clone(),
                 hosts,
                 drained,
                 stranded,
+                away,
                 vids: vids.into_iter().collect(),
             }
         });

@@ -137,6 +137,7 @@ mod tests {
                 hosts: BTreeSet::from(["gw-b".parse().unwrap()]),
                 drained: BTreeSet::new(),
                 stranded: BTreeSet::new(),
+                away: BTreeSet::new(),
                 vids: VlanSet::default(),
             }],
         };

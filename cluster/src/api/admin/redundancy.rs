@@ -237,8 +237,7 @@ async fn check(
         }
     };
     if tokio::time::timeout(READY, backed).await.is_err() {
-        let remedy =
-            "their trunks are down, or they have only just come back: see `sluice status` there";
+        let remedy = "they have no trunk or no underlay, or have only just come back: see `sluice status` there";
         let vlans = unbacked(&backend.state(), host.id);
         return Err(refusal(
             host,
