@@ -21,6 +21,7 @@ pub mod replicated;
 pub mod right;
 pub mod site;
 pub mod snoop;
+pub mod text;
 pub mod topology;
 pub mod types;
 pub mod underlay;
