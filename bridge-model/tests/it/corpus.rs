@@ -123,11 +123,9 @@ fn frames_of_our_own_are_forwarded_or_dropped_with_one_reason() {
 }
 
 #[test]
+#[ignore = "needs captures: SLUICE_CORPUS=FOLDER ./scripts/test --rust"]
 fn captured_frames_are_forwarded_or_dropped_with_one_reason() {
-    let Some(folder) = std::env::var_os("SLUICE_CORPUS") else {
-        println!("skipped: set SLUICE_CORPUS to the folder of captures to replay them");
-        return;
-    };
+    let folder = std::env::var_os("SLUICE_CORPUS").expect("SLUICE_CORPUS names a folder");
     let mut paths = Vec::new();
     files(Path::new(&folder), &mut paths);
     let mut total = 0;

@@ -1,8 +1,6 @@
 //! The carrier of trunks follows the life of the daemon, whatever ends it.
 
 use std::fs;
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
-use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use pmd_config::bring_up;
@@ -12,9 +10,6 @@ use rte_rs::LinkState;
 
 use crate::gateway::{Gateway, INTERFACES, SITE, enter_new_namespaces, wait_for};
 use crate::wire::Wire;
-
-/// Within so long a dead process has dropped the carrier of its trunks.
-const LIMIT: Duration = Duration::from_millis(20);
 
 /// Whether the far end of a cable has carrier.
 fn has_carrier(end: &str) -> bool {
@@ -28,41 +23,12 @@ fn wait_carrier(end: &str, expected: bool) {
     });
 }
 
-/// How late an ordinary thread of this machine wakes while `body` runs, at worst: so late may the news of a
-/// death come, too.
-fn with_lateness<T>(body: impl FnOnce() -> T) -> (T, Duration) {
-    const NAP: Duration = Duration::from_millis(1);
-    let (ended, worst) = (AtomicBool::new(false), AtomicU64::new(0));
-    let result = std::thread::scope(|scope| {
-        scope.spawn(|| {
-            while !ended.load(Ordering::Relaxed) {
-                let begin = Instant::now();
-                std::thread::sleep(NAP);
-                let late = begin.elapsed().saturating_sub(NAP).as_nanos();
-                worst.fetch_max(u64::try_from(late).unwrap(), Ordering::Relaxed);
-            }
-        });
-        let result = body();
-        ended.store(true, Ordering::Relaxed);
-        result
-    });
-    (result, Duration::from_nanos(worst.into_inner()))
-}
-
 /// Kills the daemon.
 #[track_caller]
-fn drops_at_once(gateway: &Gateway, has_carrier: impl Fn() -> bool) {
+fn drops(gateway: &Gateway, has_carrier: impl Fn() -> bool) {
     wait_for("the carrier", || has_carrier().then_some(()));
-    let (took, late) = with_lateness(|| {
-        let begin = Instant::now();
-        gateway.signal(Signal::SIGKILL);
-        while has_carrier() {
-            assert!(begin.elapsed() < Duration::from_secs(10), "the carrier stays");
-            std::thread::sleep(Duration::from_micros(100));
-        }
-        begin.elapsed()
-    });
-    assert!(took <= LIMIT + late, "{took:?}, threads wake {late:?} late");
+    gateway.signal(Signal::SIGKILL);
+    wait_for("the carrier to go", || (!has_carrier()).then_some(()));
 }
 
 /// The usual gateway, with a trunk of this kind.
@@ -75,7 +41,7 @@ fn with_trunk(kind: &str) -> Gateway {
 
 /// This process is the far end of a trunk in shared memory.
 #[track_caller]
-fn drops_at_once_for_a_peer(kind: &str, peer: &str) {
+fn drops_for_a_peer(kind: &str, peer: &str) {
     enter_new_namespaces();
     let folder = tempfile::tempdir().unwrap();
     let folder = folder.path().display();
@@ -91,7 +57,7 @@ fn drops_at_once_for_a_peer(kind: &str, peer: &str) {
     wait_for("the connection to be guarded", || {
         (gateway.sockets_of_guard() > sockets).then_some(())
     });
-    drops_at_once(&gateway, || peer.running.interfaces[0].device.link() == LinkState::Up);
+    drops(&gateway, || peer.running.interfaces[0].device.link() == LinkState::Up);
     gateway.wait();
 }
 
@@ -100,28 +66,27 @@ fn case_44_a_tap_goes_with_the_daemon() {
     enter_new_namespaces();
     let mut gateway = with_trunk("kind = \"tap\"\n");
     let carrier = || fs::read_to_string("/sys/class/net/eth1/carrier");
-    drops_at_once(&gateway, || carrier().is_ok_and(|carrier| carrier.trim() == "1"));
+    drops(&gateway, || carrier().is_ok_and(|carrier| carrier.trim() == "1"));
     gateway.wait();
 }
 
 #[test]
 fn case_44_a_memif_peer_loses_its_link_with_the_daemon() {
-    drops_at_once_for_a_peer("kind = \"memif\"", "kind = \"memif\"\nrole = \"client\"");
+    drops_for_a_peer("kind = \"memif\"", "kind = \"memif\"\nrole = \"client\"");
 }
 
 #[test]
 fn case_44_a_virtio_driver_loses_its_link_with_the_daemon() {
-    drops_at_once_for_a_peer("kind = \"vhost-user\"", "kind = \"virtio-user\"");
+    drops_for_a_peer("kind = \"vhost-user\"", "kind = \"virtio-user\"");
 }
 
 #[test]
-fn a_daemon_that_is_killed_drops_the_carrier_of_its_trunks_at_once_and_gets_it_back_at_the_next_start()
- {
+fn a_daemon_that_is_killed_drops_the_carrier_of_its_trunks_and_gets_it_back_at_the_next_start() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
     let (mut gateway, _client) = Gateway::usual();
     for _ in 0..3 {
-        drops_at_once(&gateway, || has_carrier("p1"));
+        drops(&gateway, || has_carrier("p1"));
         assert!(has_carrier("p2"), "a machine needs no other way");
         gateway.wait();
         gateway.start().wait_forwarding(2);

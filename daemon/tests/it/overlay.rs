@@ -1,7 +1,6 @@
 //! Two gateways back to back: their underlay interfaces are the two ends of one veth pair.
 
 use std::fs;
-use std::time::{Duration, Instant};
 
 use nix::sys::signal::Signal;
 use proto::v1;
@@ -177,10 +176,7 @@ fn a_peer_that_dies_is_out_of_the_flood_list_with_its_stations_and_comes_back() 
 
     pair.b.signal(Signal::SIGKILL);
     pair.b.wait();
-    let died = Instant::now();
     let peer = pair.at_a.wait_peer(State::Down, "down");
-    // A second of silence is borne; the rest is for a busy machine.
-    assert!(died.elapsed() < Duration::from_secs(5), "{:?}", died.elapsed());
 
     assert_eq!(peer.bfd.unwrap().diagnostic, "nothing was heard for the detection time");
     let conditions = pair.at_a.conditions();

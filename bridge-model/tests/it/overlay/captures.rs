@@ -135,11 +135,9 @@ fn packets_of_our_own_come_out_of_their_tunnels_or_are_dropped_with_one_reason()
 }
 
 #[test]
+#[ignore = "needs captures: SLUICE_CORPUS=FOLDER ./scripts/test --rust"]
 fn captured_tunnel_packets_come_out_of_their_tunnels_or_are_dropped_with_one_reason() {
-    let Some(folder) = std::env::var_os("SLUICE_CORPUS") else {
-        println!("skipped: set SLUICE_CORPUS to the folder of captures to replay them");
-        return;
-    };
+    let folder = std::env::var_os("SLUICE_CORPUS").expect("SLUICE_CORPUS names a folder");
     let mut paths = Vec::new();
     files(Path::new(&folder), &mut paths);
     // The others are replayed as what stations send, elsewhere.

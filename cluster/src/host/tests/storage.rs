@@ -88,17 +88,18 @@ async fn a_first_start_that_ended_before_the_cluster_was_founded_is_taken_up_aga
     assert!(host.state().members.get(NodeId(1)).is_some());
 }
 
-/// A file system of its own that goes with the test; `None`: this user may not mount.
+/// A file system of its own that goes with the test.
 struct Disk(tempfile::TempDir);
 
 impl Disk {
-    fn mount() -> Option<Self> {
+    fn mount() -> Self {
         let directory = tempfile::tempdir().unwrap();
         let mounted = Command::new("mount")
             .args(["-t", "tmpfs", "-o", "size=40m", "sluice-test"])
             .arg(directory.path())
             .status();
-        mounted.is_ok_and(|status| status.success()).then_some(Self(directory))
+        assert!(mounted.unwrap().success(), "mounting needs root");
+        Self(directory)
     }
 
     /// Leaves `octets` free.
@@ -122,9 +123,9 @@ impl Drop for Disk {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+#[ignore = "needs root: ./scripts/test --rust"]
 async fn a_full_disk_refuses_changes_then_stops_the_store_and_is_over_when_there_is_room() {
-    // Without the right to mount there is no disk to fill.
-    let Some(disk) = Disk::mount() else { return };
+    let disk = Disk::mount();
     let clock = Clock::default();
     let mut options = options("gw-a", MemberRole::Gateway, disk.0.path(), &clock);
     options.listen = None;

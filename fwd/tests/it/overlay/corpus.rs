@@ -202,11 +202,9 @@ fn frames_of_our_own_end_as_the_oracle_says_in_tunnels_and_outside() {
 }
 
 #[test]
+#[ignore = "needs captures: SLUICE_CORPUS=FOLDER ./scripts/test --rust"]
 fn captured_frames_end_as_the_oracle_says_in_tunnels_and_outside() {
-    let Some(folder) = std::env::var_os("SLUICE_CORPUS") else {
-        println!("skipped: set SLUICE_CORPUS to the folder of captures to replay them");
-        return;
-    };
+    let folder = std::env::var_os("SLUICE_CORPUS").expect("SLUICE_CORPUS names a folder");
     let mut paths = Vec::new();
     files(Path::new(&folder), &mut paths);
     let (mut total, mut decapsulated) = (0, 0);
