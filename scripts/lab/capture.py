@@ -64,7 +64,7 @@ class Recorder:
             return [seen.frame for seen in self._seen[mark:]
                     if direction in (None, seen.direction)]
 
-    def wait(self, wanted, seconds=2.0, mark=0, direction=None):
+    def wait(self, wanted, seconds=20.0, mark=0, direction=None):
         """The first frame after a mark that `wanted(frame)` accepts, or None in time."""
         deadline = time.monotonic() + seconds
         at = mark

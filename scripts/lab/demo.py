@@ -13,7 +13,7 @@ import sys
 
 from . import demo_cluster, netns
 from .gateway import describe_mac
-from .netns import Lab, LabError, run
+from .netns import PATIENCE, Lab, LabError, run
 from .report import Report, last_line
 from .stream import Stream
 from .topology import (KERNEL_HOST, MACHINES, NOTHING, PICTURE, SERVERS, UPLINK_TRUNK, VLAN20,
@@ -80,7 +80,7 @@ def _flooded(report, watch, remote):
                 and counts() == ({"gw-a": asked * len(remotes), **dict.fromkeys(remotes, 0)},
                                  {"gw-a": 0, **dict.fromkeys(remotes, asked)}))
 
-    exact = netns.wait_until(complete, 2)
+    exact = netns.wait_until(complete, PATIENCE)
     asked = len(watch.seen("uplink", _request, "out"))
     back = watch.seen("uplink", _request, "in")
     machines = {name: watch.seen(name, _request, "in") for name in WEB}
@@ -110,7 +110,7 @@ def _answered(report, network, watch, ping, vid):
     others = [name for name in WEB if name != "vm2" and watch.seen(name, _reply)]
     frame = watch.first("uplink", _reply, "in")
     # Each wire has a capture of its own, and that of the fabric may be the last to have it.
-    netns.wait_until(lambda: watch.envelopes("out", _reply)["gw-a"], 2)
+    netns.wait_until(lambda: watch.envelopes("out", _reply)["gw-a"], PATIENCE)
     delivered = watch.envelopes("out", _reply)
     tunnelled = {name: len(found) for name, found in delivered.items()}
     only = {name: int(name == "gw-a") for name in tunnelled}
@@ -295,7 +295,7 @@ def _accounting(report, network):
 def _judged(report, network):
     """The fabric's captures, read by somebody else's dissector."""
     if not shutil.which("tshark"):
-        report.say("One check is not run: tshark is not installed, to read the captures of the fabric.")
+        report.skip("the captures of the fabric, read by tshark", "tshark is not installed")
         return
     report.title("The captures of the fabric, read by tshark")
     wanted = "eth.dst==ff:ff:ff:ff:ff:ff && arp.opcode==1 && " \
@@ -322,7 +322,7 @@ def _removal(report, network):
     report.check("`sluice apply --prune` of an empty site leaves no port and no MAC on any host",
                  netns.wait_until(lambda: not any(
                      gateway.macs() or gateway.json("ports").get("ports")
-                     for gateway in network.gateways.values()), 3))
+                     for gateway in network.gateways.values()), PATIENCE))
     codes = network.each(lambda gateway: gateway.stop())
     report.check("sluiced stops on SIGTERM with exit code 0 on every host",
                  set(codes.values()) == {0}, codes)

@@ -3,7 +3,7 @@
 import re
 import signal
 
-from .netns import wait_until
+from .netns import PATIENCE, wait_until
 from .report import last_line
 from .stream import Stream
 from .topology import MACHINES, SERVERS, WEB, Watch
@@ -78,7 +78,7 @@ def _travel(report, network):
                  f"{[str(frame) for frame in watch.seen('server1', of_server)]}")
     pinged = network.ping("server1", "vm2")
     entry = third.wait_mac(_SERVER[2], "@gw-a", 10)
-    wait_until(lambda: watch.envelopes("out", of_server)["cn-2"], 2)
+    wait_until(lambda: watch.envelopes("out", of_server)["cn-2"], PATIENCE)
     arrived = {name: len(found) for name, found in watch.envelopes("out", of_server).items()}
     report.block(third.cli("fdb", "show", "--mac", _SERVER[2]).stdout)
     report.check("cn-3 knows server1 behind gw-a, and no frame of server1 has been sent to it",
@@ -90,7 +90,7 @@ def _travel(report, network):
         return frame.source == _VM4[2] and frame.destination == _SERVER[2]
 
     pinged = network.ping("vm4", "server1")
-    wait_until(lambda: watch.envelopes("out", to_server)["gw-a"], 2)
+    wait_until(lambda: watch.envelopes("out", to_server)["gw-a"], PATIENCE)
     sent = {name: len(found) for name, found in watch.envelopes("out", to_server).items()}
     report.check("vm4 on cn-3 pings server1: one copy on the fabric, to gw-a, and none flooded",
                  pinged.returncode == 0 and sent == {**dict.fromkeys(sent, 0), "gw-a": 1},

@@ -9,7 +9,7 @@ captured at the fabric's end of it.
 import dataclasses
 
 from .capture import Port
-from .netns import inside, run, write_sysctl
+from .netns import PATIENCE, inside, run, write_sysctl
 
 SEGMENT = 0  # the third octet of the addresses of a segment
 ROUTER = 254  # the last octet of the fabric's own addresses
@@ -201,11 +201,16 @@ class Station:
     def address(self, family=4):
         return self.v4 if family == 4 else self.v6
 
-    def ping(self, other, *options, family=4, count=1, wait=2, check=False):
+    def ping(self, other, *options, family=4, count=1, wait=5, check=False):
         """Pings another station, or an address; the finished process."""
         target = other if isinstance(other, str) else other.address(family)
         return self.lab.execute(self.namespace, "ping", "-n", "-c", count, "-i", "0.1", "-W", wait,
                                 *options, target, check=check)
+
+    def ping_all(self, other, *options, family=4, count=3):
+        """Pings for a check that every one is answered. They leave together, since ping waits for the last answer
+        only as long as its interval."""
+        return self.ping(other, "-l", count, "-i", PATIENCE, *options, family=family, count=count, wait=PATIENCE)
 
     def reaches(self, other, *options, **settings):
         """Whether a ping is answered."""

@@ -11,7 +11,7 @@ import socket
 import threading
 
 from .fabric import device_mac
-from .netns import LabError, run, run_ahead, wait_until
+from .netns import PATIENCE, LabError, run, run_ahead, wait_until
 
 _FRR = "/usr/lib/frr"
 FLOOD = "00:00:00:00:00:00"
@@ -74,7 +74,7 @@ class OpenVswitch:
             "/usr/share/openvswitch/vswitch.ovsschema", env=self._environment)
         self._start(lab, "ovsdb-server", f"{self.folder}/conf.db",
                     f"--remote=punix:{self._database}", f"--unixctl={self.folder}/ovsdb.ctl")
-        if not wait_until(lambda: os.path.exists(self._database), 5):
+        if not wait_until(lambda: os.path.exists(self._database), PATIENCE):
             raise LabError(f"ovsdb-server did not start: {self.log('ovsdb-server')}")
         self.vsctl("--no-wait", "init")
         self._start(lab, "ovs-vswitchd", f"unix:{self._database}", f"--unixctl={self._control}",

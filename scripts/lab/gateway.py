@@ -210,7 +210,7 @@ class Gateway:
         options = [word for key, value in filters.items() for word in (f"--{key}", str(value))]
         return self.json("fdb", "show", *options).get("macs", [])
 
-    def wait_mac(self, mac, port, vid=None, seconds=5.0):
+    def wait_mac(self, mac, port, vid=None, seconds=20.0):
         """The entry of a station once it is known behind a port, or None in time."""
         deadline = time.monotonic() + seconds
         while True:

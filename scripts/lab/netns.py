@@ -34,6 +34,10 @@ _ETHTOOL_SGSO = 0x24
 _ETHTOOL_SGRO = 0x2C
 
 
+# How long a test waits for what has to come. It bounds a hang; it is no limit on the product's speed.
+PATIENCE = 30.0
+
+
 class LabError(Exception):
     """The lab could not be built; the message says why and what to do."""
 

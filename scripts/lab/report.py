@@ -12,6 +12,7 @@ class Report:
     def __init__(self, colour=False, out=None):
         self.passed = 0
         self.failed = 0
+        self.skipped = 0
         self._colour = colour
         self._out = out or sys.stdout
 
@@ -49,10 +50,15 @@ class Report:
                 self.line(f"         {line}")
         return passed
 
+    def skip(self, claim, why):
+        """A check that could not be made. It counts as neither passed nor failed."""
+        self.skipped += 1
+        self.line(f"  {self._paint('33', 'skipped')} {claim}: {why}")
+
     def close(self):
         """The closing line; returns the exit code."""
         self.line()
-        self.line(f"{self.passed} passed, {self.failed} failed")
+        self.line(f"{self.passed} passed, {self.failed} failed" + (f", {self.skipped} skipped" if self.skipped else ""))
         return 0 if self.failed == 0 and self.passed > 0 else 1
 
     def _count(self, passed):

@@ -7,10 +7,11 @@ import unittest
 def main():
     suite = unittest.defaultTestLoader.loadTestsFromNames(
         ["lab.tests.test_lab", "lab.tests.test_foreign", "lab.tests.test_management",
-         "lab.tests.test_offline", "lab.tests.test_tally"])
+         "lab.tests.test_offline", "lab.tests.test_parts", "lab.tests.test_tally"])
     result = unittest.TextTestRunner(verbosity=2, stream=sys.stdout).run(suite)
     failed = len(result.failures) + len(result.errors)
-    print(f"{result.testsRun - failed} passed, {failed} failed", flush=True)
+    skipped = len(result.skipped)
+    print(f"{result.testsRun - failed - skipped} passed, {failed} failed, {skipped} skipped", flush=True)
     return 0 if result.wasSuccessful() and result.testsRun else 1
 
 

@@ -5,7 +5,7 @@ import struct
 import threading
 import time
 
-from .netns import inside, wait_until
+from .netns import PATIENCE, inside, wait_until
 
 
 class Stream:
@@ -17,7 +17,7 @@ class Stream:
         self._received = []
         self._sent = 0
         self._refused = 0
-        self._stopping = False
+        self._stopping = self._stopped = False
         with inside(target):
             self._sink = socket.socket(socket.AF_INET, socket.SOCK_DGRAM)
             self._sink.setsockopt(socket.SOL_SOCKET, socket.SO_RCVBUF, 4 << 20)
@@ -41,11 +41,22 @@ class Stream:
         goal = self._sent + more
         return wait_until(lambda: self._sent >= goal, seconds)
 
-    def stop(self):
-        """Ends the stream once what was sent has arrived, or two seconds later."""
+    @property
+    def doubled(self):
+        numbers = list(self._received)
+        return len(numbers) - len(set(numbers))
+
+    def wait_delivery(self):
+        """Waits until a datagram that is sent from now on arrives; True when one does."""
+        first = self._sent
+        return wait_until(lambda: self._received and self._received[-1] >= first, PATIENCE)
+
+    def stop(self, lossy=False):
+        """Ends the stream once what was sent has arrived; a `lossy` one at once."""
         self._stopping = True
         self._threads[1].join(5)
-        wait_until(lambda: len(self._received) >= self._sent, 2)
+        wait_until(lambda: lossy or len(self._received) >= self._sent, PATIENCE)
+        self._stopped = True
         self._threads[0].join(5)
         self._sink.close()
         self._source.close()
@@ -55,7 +66,7 @@ class Stream:
         """(nothing lost, doubled or reordered; a sentence with the figures)."""
         numbers = list(self._received)
         lost = self._sent - len(set(numbers))
-        doubled = len(numbers) - len(set(numbers))
+        doubled = self.doubled
         overtaken = sum(later < earlier for earlier, later in zip(numbers, numbers[1:]))
         return (self._sent > 0 and not (lost or doubled or overtaken or self._refused),
                 f"{self._sent} sent, {lost} lost, {doubled} doubled, {overtaken} out of order")
@@ -68,7 +79,8 @@ class Stream:
             except OSError:
                 self._refused += 1
             self._sent += 1
-            due += self._interval
+            # After a stall it goes on at its pace: a burst would overflow a packet socket.
+            due = max(due + self._interval, time.monotonic() - 0.02)
             time.sleep(max(0.0, due - time.monotonic()))
 
     def _receive(self):
@@ -76,7 +88,7 @@ class Stream:
             try:
                 self._received.append(struct.unpack("!Q", self._sink.recv(64)[:8])[0])
             except TimeoutError:
-                if self._stopping and not self._threads[1].is_alive():
+                if self._stopped:
                     return
             except OSError:
                 return

@@ -10,7 +10,7 @@ from .fabric import Fabric
 from .foreign import KernelBridge
 from .gateway import Gateway
 from .management import Management
-from .netns import inside, run, wait_until, write_sysctl
+from .netns import PATIENCE, inside, run, wait_until, write_sysctl
 from .switch import Access, Switch, Trunk
 
 SERVERS = {  # name: (VLAN, address, MAC)
@@ -231,7 +231,7 @@ class Network:
         return self.lab.spawn(self.spaces[source], "ping", "-n", "-i", "0.1", address,
                               stdout=subprocess.PIPE, stderr=subprocess.STDOUT, text=True)
 
-    def ping(self, source, target, count=1, wait=2):
+    def ping(self, source, target, count=1, wait=10):
         """Pings by name; the finished process."""
         address = {**SERVERS, **MACHINES}[target][1]
         return self.lab.execute(self.spaces[source], "ping", "-n", "-c", count, "-i", "0.1",
@@ -254,7 +254,7 @@ class Watch:
         return [frame for frame in self.recorders[name].since(self._marks[name], direction)
                 if wanted(frame)]
 
-    def first(self, name, wanted, direction, seconds=2.0):
+    def first(self, name, wanted, direction, seconds=PATIENCE):
         """The first of them, once there is one; or None in time."""
         return self.recorders[name].wait(wanted, seconds, self._marks[name], direction)
 

@@ -6,7 +6,7 @@ import contextlib
 
 from .. import numbered
 from ..capture import Port
-from ..netns import run as execute, wait_until
+from ..netns import PATIENCE, run as execute, wait_until
 from .pair import COMPUTE, GATEWAYS, VID
 
 _RARP = 0x8035
@@ -119,7 +119,7 @@ def _blackholed(report, pair):
             mend()
             pair.settle()
             report.check("the underlay is mended: its silent guest is announced, and the segment reaches it",
-                         before and has_forgotten and trunk.recorder.wait(_announces(GUEST), 5) and asked(1))
+                         before and has_forgotten and trunk.recorder.wait(_announces(GUEST), PATIENCE) and asked(1))
 
 
 def _dark(report, pair):
@@ -154,7 +154,7 @@ def _guest_of(pair, name):
             def arrives():
                 sender.send(frame)
                 return receiver.recorder.wait(lambda seen: (numbered.read(seen.raw) or ())[1:] == number, 0.05)
-            return wait_until(arrives, 5)
+            return wait_until(arrives, PATIENCE)
 
         def asked(number):
             return passes((SERVER, number), server, guest, numbered.frame(SERVER, number, VID, GUEST))

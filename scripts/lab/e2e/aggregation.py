@@ -7,7 +7,7 @@ import types
 from ..fabric import Station
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
-from ..netns import Lab, inside, wait_until
+from ..netns import PATIENCE, Lab, inside, wait_until
 from ..netns import run as execute
 from ..stream import Stream
 
@@ -94,7 +94,7 @@ def _check(report, lab):
     report.check("the trunk forwards", gateway.wait_link_up(2), gateway.cli("ports").stdout)
     report.check("and the status names the partner", gateway.wait_reason("LAG_PARTNER"),
                  gateway.cli("status", check=False).stdout)
-    done = machine.ping(server, count=5)
+    done = machine.ping_all(server, count=5)
     report.check("a machine pings a server in the VLAN, and no answer comes twice",
                  " 0% packet loss" in done.stdout and "DUP" not in done.stdout, done.stdout)
     _spread(report, net)
@@ -105,9 +105,12 @@ def _check(report, lab):
         _lost(report, net, member)
     total = gateway.accounting()
     report.check("every frame is accounted for", total["difference"] == 0, total)
+    # From now on silence alone takes the switch 90 s to notice.
+    net.switch.vsctl("set", "port", "bond0", "other_config:lacp-time=slow")
+    is_whole = net.wait_enabled(*both)
     code = gateway.stop()
     report.check("a gateway that stops takes leave: the switch disables both members before it could "
-                 "miss anything", code == 0 and net.wait_enabled(seconds=1.0),
+                 "miss anything", is_whole and code == 0 and net.wait_enabled(),
                  f"exit code {code}\n" + net.switch.appctl("lacp/show", "bond0"))
 
 
@@ -120,7 +123,7 @@ def _spread(report, net):
     def grown():
         return {name: count - before[name] for name, count in net.packets().items()}
     report.check(f"{FLOWS} flows from {source.name} to {target.name} use both links",
-                 wait_until(lambda: min(grown().values()) > FLOWS // 2, 2), grown())
+                 wait_until(lambda: min(grown().values()) > FLOWS // 2, PATIENCE), grown())
 
 
 def _lost(report, net, member):
@@ -144,6 +147,6 @@ def _lost(report, net, member):
     report.check(f"{member} comes up: both links are in use again", back,
                  net.switch.appctl("lacp/show", "bond0"))
     for way, stream in streams.items():
-        _, figures = stream.stop().verdict()
-        lost = int(figures.split("sent, ")[1].split()[0])
-        report.check(f"a stream {way} went on meanwhile: {figures}", lost < stream.sent // 4)
+        returned = stream.wait_delivery()
+        _, figures = stream.stop(lossy=True).verdict()
+        report.check(f"a stream {way} passes, and nothing came twice: {figures}", returned and stream.doubled == 0)

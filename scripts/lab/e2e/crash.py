@@ -5,7 +5,7 @@ import os
 import signal
 import subprocess
 
-from ..netns import run as run_command
+from ..netns import PATIENCE, run as run_command
 from ..netns import wait_until
 from .rig import Rig
 from .tags import GUEST, frame, q
@@ -92,7 +92,7 @@ def _reload(report, rig):
     with open(gateway.site_file, "w", encoding="utf-8") as file:
         file.write("bridges: [{name: web, colour: red}]\n")
     gateway.daemon.send_signal(signal.SIGHUP)
-    told = wait_until(lambda: "colour" in gateway.log(), 5)
+    told = wait_until(lambda: "colour" in gateway.log(), PATIENCE)
     report.check("a site file with an error is refused, and the log says where",
                  told and gateway.daemon.poll() is None, gateway.log(10))
     rig.check("and what ran before goes on, VLAN 11 included", ("t1", frame(q(10))),

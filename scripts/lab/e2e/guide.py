@@ -43,7 +43,7 @@ def _example(report, trio, folder, kind, number, text):
                "python": ["/usr/bin/python3", "-c", text],
                "grpcurl": ["bash", "-euo", "pipefail", "-c", text]}[kind]
     if kind == "grpcurl" and not shutil.which("grpcurl"):
-        report.say(f"not run: example {number} of grpcurl, since grpcurl is not installed")
+        report.skip(f"example {number} of grpcurl", "grpcurl is not installed")
         return
     done = subprocess.run(["ip", "netns", "exec", trio.spaces["gw-b"], *command], cwd=folder,
                           capture_output=True, text=True, timeout=120, check=False)
@@ -58,7 +58,7 @@ def _reflection(report, trio, folder):
         import grpc  # not everywhere
         from google.protobuf.descriptor_pb2 import FileDescriptorProto
     except ImportError:
-        report.say("not run: reflection, since python3-grpcio is not installed")
+        report.skip("reflection", "python3-grpcio is not installed")
         return
 
     def file(name):

@@ -4,7 +4,7 @@ import random
 
 from scapy.packet import Raw
 
-from ..netns import wait_until
+from ..netns import PATIENCE, wait_until
 from .rig import Rig
 from .tags import ALL, GUEST, SERVER, frame, q
 
@@ -55,7 +55,7 @@ def _garbage(report, rig):
         rig.ports["t1" if number % 2 else "a1"].send(head + source + tags + body)
         if number % 32 == 31:  # no more in flight than a ring holds
             rig.gateway.accounting()
-    wait_until(lambda: rig.gateway.accounting()["received"] >= before + GARBAGE, 3)
+    wait_until(lambda: rig.gateway.accounting()["received"] >= before + GARBAGE, PATIENCE)
     line = rig.gateway.accounting()
     report.check(f"{GARBAGE} frames of garbage leave the accounting difference at 0",
                  line["difference"] == 0 and line["received"] == before + GARBAGE, f"{before} before; {line}")

@@ -7,7 +7,7 @@ import types
 from ..capture import Port
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
-from ..netns import Lab, run as execute, wait_until
+from ..netns import PATIENCE, Lab, run as execute, wait_until
 from ..wire import BROADCAST, Tag, ethernet
 
 WIRES = ("t1", "u1", "a1", "a2")
@@ -62,7 +62,7 @@ class Site:
         def copies(wire):
             return [frame for frame in self.ports[wire].recorder.since(marks[wire], "in")
                     if payload in frame.payload]
-        there = wait_until(lambda: copies(sink), 3)
+        there = wait_until(lambda: copies(sink), PATIENCE)
         return there and [frame.tags for frame in copies(sink)] == [tuple(out)] and not copies(source)
 
 

@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 from ..fabric import Fabric, Station, join
 from ..foreign import KernelBridge, OpenVswitch
 from ..gateway import Gateway
-from ..netns import Lab, wait_until
+from ..netns import PATIENCE, Lab, wait_until
 from ..switch import Access, Switch, Trunk
 
 VID, VNI = 10, 5001
@@ -187,7 +187,7 @@ class Overlay:
             def settled():
                 lines[gateway.name] = gateway.accounting()
                 return lines[gateway.name]["difference"] == 0 and lines[gateway.name]["received"] > 0
-            return wait_until(settled, 3, every=0.1)
+            return wait_until(settled, PATIENCE, every=0.1)
         return self.report.check(claim, all(self.each(zero).values()), lines)
 
     def transfer(self, source, target, octets, family=4, timeout=60):

@@ -3,7 +3,7 @@
 import time
 
 from ..foreign import Frr
-from ..netns import wait_until
+from ..netns import PATIENCE, wait_until
 from .overlay import Overlay
 
 
@@ -24,7 +24,7 @@ def _copies(net, source, wanted):
         return {name: len([frame for frame in net.fabric.recorder(name).since(marks[name], "out")
                            if (envelope := frame.envelope())
                            and envelope.inner.source == station.mac]) for name in net.legs}
-    wait_until(lambda: {name for name, count in seen().items() if count} == set(wanted), 1)
+    wait_until(lambda: {name for name, count in seen().items() if count} == set(wanted), PATIENCE)
     return {name for name, count in seen().items() if count}
 
 
@@ -47,13 +47,13 @@ def _hosts(report):
                      _copies(net, "vm1", {"cn-2", "cn-3"}) == {"cn-2", "cn-3"})
         victim.kill()
         began = time.monotonic()
-        down = gateway.wait_peers("cn-3", state="STATE_DOWN", seconds=5)
+        down = gateway.wait_peers("cn-3", state="STATE_DOWN", seconds=PATIENCE)
         took = time.monotonic() - began
         report.check(f"cn-3 is killed: gw-a says that the peer is down, {took:.1f} s later", down,
                      gateway.cli("tunnels", check=False).stdout)
         report.check("what was learned behind it is forgotten",
                      wait_until(lambda: not [entry for entry in gateway.macs()
-                                             if entry["port"] == "@cn-3"], 2), gateway.macs())
+                                             if entry["port"] == "@cn-3"], PATIENCE), gateway.macs())
         report.check("a broadcast goes to the other host only",
                      _copies(net, "vm1", {"cn-2"}) == {"cn-2"})
         status = gateway.cli("status", check=False)
@@ -63,11 +63,11 @@ def _hosts(report):
         victim.restart()
         report.check("it comes back: the peer is up again",
                      gateway.wait_peers("cn-3", seconds=15)
-                     and net.gateways["cn-2"].wait_peers("cn-3", seconds=5),
+                     and net.gateways["cn-2"].wait_peers("cn-3", seconds=PATIENCE),
                      gateway.cli("tunnels", check=False).stdout)
         report.check("a broadcast goes to both again",
                      _copies(net, "vm1", {"cn-2", "cn-3"}) == {"cn-2", "cn-3"})
-        report.check("and vm1 reaches vm4", wait_until(lambda: vm1.reaches(vm4), 5))
+        report.check("and vm1 reaches vm4", wait_until(lambda: vm1.reaches(vm4), PATIENCE))
         _cable(report, net)
         net.balanced()
 
@@ -77,7 +77,7 @@ def _cable(report, net):
     gateway, victim = net.gateways["gw-a"], net.gateways["cn-3"]
     net.fabric.set_link("cn-3", False)
     report.check("a cut cable on the other side: the peer is down",
-                 gateway.wait_peers("cn-3", state="STATE_DOWN", seconds=5),
+                 gateway.wait_peers("cn-3", state="STATE_DOWN", seconds=PATIENCE),
                  gateway.cli("tunnels", check=False).stdout)
     net.fabric.set_link("cn-3", True)
     report.check("mended: both see each other again",
@@ -104,29 +104,29 @@ def _frr(report, routed):
         report.check("FRR says that the session is up", frr.wait_up(), frr.peers())
         peer = gateway.peers().get("k-4", {})
         report.check("and so does `sluice tunnels`", wait_until(
-            lambda: gateway.peers()["k-4"].get("bfd", {}).get("state") == "up", 3), peer)
+            lambda: gateway.peers()["k-4"].get("bfd", {}).get("state") == "up", PATIENCE), peer)
         report.check("vm1 pings vm5", vm1.reaches(vm5, count=3, wait=3))
         frr.kill()
         began = time.monotonic()
-        down = gateway.wait_peers("k-4", state="STATE_DOWN", seconds=5)
+        down = gateway.wait_peers("k-4", state="STATE_DOWN", seconds=PATIENCE)
         report.check(f"bfdd is killed: the peer is down {time.monotonic() - began:.1f} s later, its "
                      "stations are forgotten and nothing is sent to it", down and wait_until(
                          lambda: not [entry for entry in gateway.macs()
-                                      if entry["port"] == "@k-4"], 2)
+                                      if entry["port"] == "@k-4"], PATIENCE)
                      and _copies(net, "vm1", set()) == set(), gateway.cli("tunnels").stdout)
         frr.start("bfdd")
         frr.add_peer(leg.v4, far.v4, **settings)
         report.check("it returns: both sides are up, and vm1 pings vm5",
                      frr.wait_up() and gateway.wait_peers("k-4") and wait_until(
-                         lambda: vm1.reaches(vm5), 5), frr.peers())
+                         lambda: vm1.reaches(vm5), PATIENCE), frr.peers())
         frr.tell("configure terminal", "bfd", line, "shutdown")
         report.check("FRR's session is shut down by its administrator: the peer is down",
-                     gateway.wait_peers("k-4", state="STATE_DOWN", seconds=5),
+                     gateway.wait_peers("k-4", state="STATE_DOWN", seconds=PATIENCE),
                      gateway.cli("tunnels", check=False).stdout)
         frr.tell("configure terminal", "bfd", line, "no shutdown")
         report.check("and up again", frr.wait_up() and gateway.wait_peers("k-4"), frr.peers())
         gateway.kill()
-        report.check("sluiced is killed: FRR says that the session is down", frr.wait_up(False, 5),
+        report.check("sluiced is killed: FRR says that the session is down", frr.wait_up(False, PATIENCE),
                      frr.peers())
         gateway.restart()
         report.check("sluiced is started again: FRR says that it is up", frr.wait_up(seconds=15),

@@ -1,6 +1,6 @@
 """Foreign endpoints: the kernel's VXLAN device, Open vSwitch with VXLAN and with GRE."""
 
-from ..netns import wait_until
+from ..netns import PATIENCE, wait_until
 from .judge import tshark_fields
 from .overlay import VNI, Overlay
 
@@ -72,7 +72,7 @@ def _both_ways(report, net, name, learned, where):
     server = net.stations["server"]
     report.check(f"{name} has learned server and vm1 behind gw-a", wait_until(
         lambda: all(learned().get(station.mac) == where
-                    for station in (server, net.stations["vm1"])), 2), learned())
+                    for station in (server, net.stations["vm1"])), PATIENCE), learned())
     witness = net.fabric.recorder("cn-2")
     mark, count = witness.mark(), 20
     done = server.ping(far, count=count)

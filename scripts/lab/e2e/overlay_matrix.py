@@ -1,8 +1,9 @@
 """The long form of `overlay_transfer`, for `./scripts/soak overlay`: everything with everything."""
 
 from .overlay import Overlay
-from .overlay_transfer import OVERHEAD, OCTETS
+from .overlay_transfer import OVERHEAD
 
+OCTETS = 100_000_000
 UNDERLAYS = (1500, 1600, 9000)
 
 

@@ -2,7 +2,7 @@
 
 import re
 
-from ..netns import wait_until
+from ..netns import PATIENCE, wait_until
 from .overlay import Overlay
 from .overlay_transfer import OVERHEAD
 
@@ -54,7 +54,7 @@ def _known(net, one, other, family=4):
     one.ping(other, family=family, count=2)
     macs = {one.mac, other.mac}
     wait_until(lambda: all(macs <= {entry["mac"] for entry in gateway.macs()}
-                           for gateway in net.gateways.values()), 2)
+                           for gateway in net.gateways.values()), PATIENCE)
     _forget_path(one)
 
 
@@ -92,7 +92,7 @@ def _clamped(report, net):
             def seen():
                 return {station.name: _mss(station.recorder.since(marks[station], "in"))
                         for station in (server, machine)}
-            arrived = wait_until(lambda: all(seen().values()), 2)
+            arrived = wait_until(lambda: all(seen().values()), PATIENCE)
             report.check(f"mssClamp {'on' if clamp else 'off'}: both ends of an IPv{family} "
                          f"connection are offered segments of {want} octets", arrived and equal
                          and set(seen().values()) == {(want,)}, f"{seen()} {why}")

@@ -2,7 +2,7 @@
 
 from .overlay import Overlay
 
-OCTETS = 100_000_000
+OCTETS = 10_000_000  # ./scripts/soak overlay sends more
 # What an encapsulated packet has around the inner packet: outer IP, UDP and VXLAN or GRE with key,
 # inner Ethernet.
 OVERHEAD = {("vxlan", 4): 50, ("vxlan", 6): 70, ("gre", 4): 42, ("gre", 6): 62}
@@ -32,7 +32,7 @@ def _combination(report, net, kind, family, octets):
         station.forget_neighbours()
     name = f"{kind.upper() if kind == 'gre' else 'VXLAN'} over IPv{family}"
     full = inner - 28
-    pinged = [one.ping(other, "-M", "do", "-s", full, count=3, wait=3)
+    pinged = [one.ping_all(other, "-M", "do", "-s", full)
               for one, other in ((server, machine), (machine, server))]
     report.check(f"{name}: pings that fill the {inner} octets of the inner MTU are answered both "
                  "ways", all(" 0% packet loss" in done.stdout for done in pinged),

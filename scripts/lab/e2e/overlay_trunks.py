@@ -1,6 +1,6 @@
 """Two hosts with trunks to one physical network: one of them forwards each VLAN, and nothing loops."""
 
-from ..netns import wait_until
+from ..netns import PATIENCE, wait_until
 from ..wire import BROADCAST
 from .overlay import VID, Overlay
 
@@ -17,7 +17,7 @@ def run(report):
         server = net.stations["server"]
         machines = [net.stations[name] for name in ("vm1", "vm2", "vm3")]
         for machine in machines:
-            done = server.ping(machine, count=3, wait=3)
+            done = server.ping_all(machine)
             report.check(f"server pings {machine.name}, and no answer comes twice",
                          " 0% packet loss" in done.stdout and "DUP" not in done.stdout, done.stdout)
         for source in (server, *machines):
@@ -50,7 +50,7 @@ def _once(report, net, source):
     def returned():
         return len([frame for frame in source.recorder.since(marks["own"], "in") if wanted(frame)])
 
-    complete = wait_until(lambda: asked() > 0 and set(counts().values()) == {asked()}, 2)
+    complete = wait_until(lambda: asked() > 0 and set(counts().values()) == {asked()}, PATIENCE)
     report.check(f"a broadcast of {source.name} is once at every other station, and does not return",
                  complete and returned() == 0,
                  f"{asked()} asked, seen {counts()}, returned {returned()}")

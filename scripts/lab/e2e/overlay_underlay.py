@@ -7,7 +7,7 @@ from ..capture import Port
 from ..fabric import Station, add_address, device_mac, enable_ipv6
 from ..foreign import Frr, KernelBridge
 from ..gateway import Gateway
-from ..netns import inside, wait_until, write_sysctl
+from ..netns import PATIENCE, inside, wait_until, write_sysctl
 from ..netns import run as run_command
 from ..switch import Access, Switch, Trunk
 from ..wire import BROADCAST
@@ -42,9 +42,9 @@ def _neighbours(report):
         report.check("duplicate address detection (RFC 5227) finds that it is taken",
                      twice.returncode == 1, twice.stdout)
         for size in (56, 1472, 8952):
-            done = net.lab.execute(space, "ping", "-n", "-c", 3, "-i", "0.1", "-W", 2, "-M", "do",
+            done = net.lab.execute(space, "ping", "-n", "-c", 1, "-W", PATIENCE, "-M", "do",
                                    "-s", size, leg.v4, check=False)
-            six = net.lab.execute(space, "ping", "-n", "-c", 3, "-i", "0.1", "-W", 2, "-M", "do",
+            six = net.lab.execute(space, "ping", "-n", "-c", 1, "-W", PATIENCE, "-M", "do",
                                   "-s", size, leg.v6, check=False)
             report.check(f"it answers pings of {size} octets, IPv4 and IPv6",
                          " 0% packet loss" in done.stdout and " 0% packet loss" in six.stdout,
@@ -69,7 +69,7 @@ def _moved_neighbour(report, net):
     mark = net.fabric.recorder("gw-a").mark()
     net.lab.execute(space, "arping", "-U", "-c", 2, "-I", "up0", net.legs["k-4"].v4, check=False)
     report.check("a peer that announces another hardware address is reached there at once",
-                 wait_until(lambda: vm1.reaches(vm5), 3))
+                 wait_until(lambda: vm1.reaches(vm5), PATIENCE))
     sent = [frame.destination for frame in net.fabric.recorder("gw-a").since(mark, "in")
             if frame.envelope()]
     report.check("and nothing goes to the old one any more", sent and sent[-1] == new
@@ -126,7 +126,7 @@ def _one_card(report, vlan):
         net.foreign("k-4")
         net.gateways["gw-a"] = Gateway(lab, space, {"eth1": {"kind": "af_packet", "mtu": 1600}})
         net.start()
-        done = server.ping(net.stations["vm5"], count=3, wait=3)
+        done = server.ping_all(net.stations["vm5"])
         report.check("a server behind the trunk pings a machine behind a tunnel on the same wire",
                      done.returncode == 0, done.stdout)
         wire = switch.ports()["gw-a"].recorder.since(direction="in")
@@ -177,7 +177,7 @@ def _kernel_share(report):
 
 def _shared(report, net, leg):
     vm1, vm5 = net.stations["vm1"], net.stations["vm5"]
-    done = vm1.ping(vm5, count=3, wait=3)
+    done = vm1.ping_all(vm5)
     report.check("the tunnel works: vm1 pings vm5", done.returncode == 0, done.stdout)
     far = net.legs["k-4"]
     for address in (leg.v4, leg.v6):

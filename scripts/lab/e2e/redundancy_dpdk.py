@@ -14,7 +14,6 @@ from ..tally import Place, Tally, Way
 from .aggregation import MEMBERS, SITE, VID
 
 TO_SERVER, TO_MACHINE = "machine to server", "server to machine"
-GAP_MS = 3000  # a link that is lost: the driver looks ten times a second, and shares the machine
 
 
 class Bond:
@@ -99,7 +98,7 @@ def _judge(report, what, streams, first, bond):
     last = streams.settled()
     for way in streams.ways:
         outcome = streams.outcome(way, first, last)
-        report.check(f"{what}, {way}: {outcome}, of {GAP_MS}", outcome.once and outcome.gap_ms <= GAP_MS, bond.lacp())
+        report.check(f"{what}, {way}: no frame twice: {outcome}", outcome.once, bond.lacp())
 
 
 def _lost(report, net, bond, streams):

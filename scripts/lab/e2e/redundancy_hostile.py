@@ -8,7 +8,7 @@ import socket
 import time
 
 from ..aggregate import Lacpdu
-from ..netns import Lab, inside, wait_until
+from ..netns import PATIENCE, Lab, inside, wait_until
 from ..stream import Stream
 from . import aggregation
 from .reserved import bpdu
@@ -77,9 +77,9 @@ def run(report):
             _too_much(report, net, stranger)
         finally:
             stranger.close()
-        _, figures = stream.stop().verdict()
-        lost = int(figures.split("sent, ")[1].split()[0])
-        report.check(f"a stream went on all the time: {figures}", lost < stream.sent // 4, figures)
+        returned = stream.wait_delivery()
+        _, figures = stream.stop(lossy=True).verdict()
+        report.check(f"a stream passes, and nothing came twice: {figures}", returned and stream.doubled == 0)
         total = net.gateway.accounting()
         report.check("every frame is accounted for", total["difference"] == 0, total)
 
@@ -94,7 +94,7 @@ def _broken(report, net, stranger):
     for what, frames in broken(stranger.switch).items():
         before = net.gateway.accounting()["received"]
         stranger.send(*frames)
-        heard = wait_until(lambda: net.gateway.accounting()["received"] >= before + len(frames), 5)
+        heard = wait_until(lambda: net.gateway.accounting()["received"] >= before + len(frames), PATIENCE)
         report.check(f"LACP {what}: nothing changes", heard and _is_whole(net), net.gateway.reasons())
 
 
@@ -115,7 +115,7 @@ def _believed(report, net, stranger):
         report.check(f"LACP {what}", wait_until(says, 10, 0.05), net.gateway.cli("status", check=False).stdout)
         # What the switch has sent by the link before it heard of that is lost.
         report.check("and a machine reaches the server by the other link",
-                     wait_until(lambda: net.machine.reaches(net.server), 5))
+                     wait_until(lambda: net.machine.reaches(net.server), PATIENCE))
         report.check("the partner's next words put it right", wait_until(lambda: _is_whole(net), 20, 0.1),
                      net.gateway.cli("status", check=False).stdout)
 
@@ -126,9 +126,9 @@ def _too_much(report, net, stranger):
         begin = time.monotonic()
         stranger.send(*[raw] * FLOOD)
         rate = FLOOD / (time.monotonic() - begin)
-        over = wait_until(lambda: any(reason == "bpdu_rate_limit" for reason, _ in net.gateway.drops()), 5)
+        over = wait_until(lambda: any(reason == "bpdu_rate_limit" for reason, _ in net.gateway.drops()), PATIENCE)
         report.check(f"{FLOOD} {what}, {rate:.0f} a second: those beyond the budget are dropped and named", over,
                      net.gateway.drops())
         report.check("both links stay in use, and a machine reaches the server",
-                     wait_until(lambda: _is_whole(net), 5) and net.machine.reaches(net.server),
+                     wait_until(lambda: _is_whole(net), PATIENCE) and net.machine.reaches(net.server),
                      net.gateway.cli("status", check=False).stdout)

@@ -7,7 +7,7 @@ from scapy.layers.l2 import LLC, SNAP, STP, Dot3, Ether
 from scapy.packet import Raw
 
 from ..gateway import object_name
-from ..netns import wait_until
+from ..netns import PATIENCE, wait_until
 from .judge import tshark_fields
 from .rig import Rig
 from .tags import GUEST, SERVER, SITE, WIRES, frame, q
@@ -130,7 +130,7 @@ def _topology_change(report, rig):
     report.check("a server behind t1 and a guest behind a1 are known", bool(known), gateway.macs())
     rig.check("5: a BPDU with the topology change flag is consumed",
               ("t1", bpdu(flags=0x01)), consumed=("bpdu", "t1"))
-    gone = wait_until(lambda: not gateway.macs(mac=SERVER), 3)
+    gone = wait_until(lambda: not gateway.macs(mac=SERVER), PATIENCE)
     kept = gateway.wait_mac(GUEST, "a1") is not None
     report.check("5: it flushes what was learned on the trunks, and nothing else", gone and kept,
                  gateway.macs())

@@ -9,7 +9,7 @@ import dataclasses
 
 from ..capture import Port
 from ..gateway import Gateway, object_name
-from ..netns import Lab, wait_until
+from ..netns import PATIENCE, Lab, wait_until
 from ..wire import Frame
 
 
@@ -115,11 +115,11 @@ class Rig:
         for number, (wire, raw) in enumerate(sent, start=1):
             self.ports[wire].send(raw)
             goal = before["received"] + number
-            wait_until(lambda: self.gateway.accounting()["received"] >= goal, 3)
+            wait_until(lambda: self.gateway.accounting()["received"] >= goal, PATIENCE)
         after, drops_after, consumed_after = self._counts()
         count = after["sent"] - before["sent"]
         wait_until(lambda: sum(port.recorder.mark() - marks[wire]
-                               for wire, port in self.ports.items()) >= count, 1)
+                               for wire, port in self.ports.items()) >= count, PATIENCE)
         copies = {wire: [frame.raw for frame in port.recorder.since(marks[wire])]
                   for wire, port in self.ports.items()}
         return Outcome({wire: frames for wire, frames in copies.items() if frames},

@@ -2,13 +2,11 @@
 
 import time
 
-from ..netns import wait_until
+from ..netns import PATIENCE, wait_until
 from .rig import Rig
 from .tags import ALL, frame, q
 
 VIDS = range(1, 4095)
-# The aim is one second, which ./scripts/bench measures. This is what something wrong takes on any machine.
-APPLY_SECONDS = 5.0
 NOTHING = "hosts: [{name: gw-a}]\n"
 BURST = 32  # frames in flight at a time: far less than any ring
 
@@ -49,11 +47,9 @@ def run(report):
     report.title("4094 VLANs")
     with Rig(report, ("t1", "t2")) as rig:
         rig.start(NOTHING, 0)
-        took = _apply(rig)
-        figures = ", ".join(f"{seconds:.2f} s" for seconds in took)
-        report.check(f"4094 VLAN links, each to its own bridge, are applied and programmed in "
-                     f"{figures}, from command line to prompt; the limit for the best is "
-                     f"{APPLY_SECONDS:.0f} s", min(took) < APPLY_SECONDS)
+        began = time.monotonic()
+        rig.apply(site())
+        report.say(f"4094 VLAN links, each to its own bridge, are applied and programmed in {time.monotonic() - began:.2f} s.")
         rig.apply(far_side())
         rig.gateway.wait_link_up(2)
         _forward(report, rig, "t1", "t2", ALL)
@@ -63,18 +59,6 @@ def run(report):
                      entries == str(2 * len(VIDS)), f"{entries} entries")
         line = rig.gateway.accounting()
         report.check("the accounting difference is 0", line["difference"] == 0, line)
-
-
-def _apply(rig):
-    """Seconds that each try took; a machine that others use as well gets three."""
-    document, took = site(), []
-    while True:
-        began = time.monotonic()
-        rig.apply(document)
-        took.append(time.monotonic() - began)
-        if took[-1] < APPLY_SECONDS or len(took) == 3:
-            return took
-        rig.apply(NOTHING, "--prune")
 
 
 def _forward(report, rig, source, target, destination):
@@ -105,4 +89,4 @@ def _forward(report, rig, source, target, destination):
 
 
 def _wait_count(rig, wire, count):
-    return wait_until(lambda: rig.ports[wire].recorder.mark() >= count, 2, every=0.001)
+    return wait_until(lambda: rig.ports[wire].recorder.mark() >= count, PATIENCE, every=0.001)

@@ -9,7 +9,7 @@ from ..capture import Port
 from ..fabric import Fabric
 from ..gateway import Gateway
 from ..management import API, Management
-from ..netns import Lab, LabError, wait_until
+from ..netns import PATIENCE, Lab, LabError, wait_until
 from ..witness import Witness
 
 NAMES = ("gw-a", "gw-b", "gw-c")
@@ -176,7 +176,7 @@ class Trio:
         return wait_until(
             lambda: self.any().cli("cluster", "hash", check=False).returncode == 0, seconds, 0.2)
 
-    def exchange(self, frame, source, *targets, seconds=3.0):
+    def exchange(self, frame, source, *targets, seconds=PATIENCE):
         """Sends a frame at one guest; {name: copies} of it at each of the others."""
         marks = {name: port.recorder.mark() for name, port in self.guests.items()}
         self.guests[source].send(frame)

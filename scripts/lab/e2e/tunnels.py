@@ -15,7 +15,7 @@ from scapy.layers.vxlan import VXLAN
 from scapy.packet import Raw
 
 from ..fabric import device_mac
-from ..netns import wait_until
+from ..netns import PATIENCE, wait_until
 from ..wire import Frame
 from .rig import Outcome, Rig, _grown
 
@@ -135,10 +135,10 @@ class TunnelRig(Rig):
         marks = {wire: port.recorder.mark() for wire, port in self.ports.items()}
         for wire, raw in sent:
             self.send(wire, raw)
-            wait_until(lambda: self.gateway.accounting()["received"] >= self._sent, 3)
+            wait_until(lambda: self.gateway.accounting()["received"] >= self._sent, PATIENCE)
         after, drops, consumed = self._counts()
         wait_until(lambda: sum(port.recorder.mark() for port in self.ports.values())
-                   >= after["sent"], 1)
+                   >= after["sent"], PATIENCE)
         copies = {wire: [frame.raw for frame in port.recorder.since(marks[wire])]
                   for wire, port in self.ports.items() if wire != "up0"}
         copies["up0"] = sorted(filter(None, map(read, self.ports["up0"].recorder.since(
@@ -164,7 +164,7 @@ class TunnelRig(Rig):
         if self.gateway.wait_mac(mac, port, vid) is None:
             self.report.check(f"{mac} is known behind {port}", False, self.gateway.macs())
 
-    def eventually(self, claim, sent, copies, seconds=2.0, **expected):
+    def eventually(self, claim, sent, copies, seconds=PATIENCE, **expected):
         """A check of something that is learned off the packet path: played until it holds."""
         goal = {wire: [bytes(raw)] for wire, raw in copies.items()}
         wait_until(lambda: self.play(sent).copies == goal, seconds)

@@ -4,7 +4,7 @@ import unittest
 
 from lab.fabric import Fabric, Station, join
 from lab.foreign import Frr, KernelBridge, OpenVswitch
-from lab.netns import Lab, wait_until
+from lab.netns import PATIENCE, Lab, wait_until
 
 VNI = 5001
 
@@ -39,7 +39,7 @@ class ForeignTest(unittest.TestCase):
         return leg, switch, station
 
     def assert_talk(self, one, other):
-        done = one.ping(other, count=3, wait=3)
+        done = one.ping_all(other)
         self.assertIn(" 0% packet loss", done.stdout, done.stdout)
 
     def test_kernel_vxlan_to_kernel_vxlan(self):
@@ -87,7 +87,7 @@ class ForeignTest(unittest.TestCase):
                                  interface=None if routed else "up0")
                 self.assertTrue(all(frr.wait_up() for frr in peers), peers[0].peers())
                 peers[0].kill()
-                self.assertTrue(peers[1].wait_up(False, 3), peers[1].peers())
+                self.assertTrue(peers[1].wait_up(False, PATIENCE), peers[1].peers())
                 peers[0].start("bfdd")
                 peers[0].add_peer(legs[1].v4, legs[0].v4, multihop=routed,
                                   interface=None if routed else "up0")

@@ -7,7 +7,7 @@ import unittest
 
 from lab import netns, wire
 from lab.capture import Port
-from lab.netns import Lab, inside, run, wait_until
+from lab.netns import PATIENCE, Lab, inside, run, wait_until
 from lab.switch import Access, Switch, Trunk
 from lab.wire import BROADCAST, Frame, Tag, ethernet
 
@@ -147,15 +147,14 @@ class SwitchTest(unittest.TestCase):
             space = self.lab.namespace(name)
             self.switch.add_port(name, mode, space, "eth0")
             run("ip", "-n", space, "address", "add", address, "dev", "eth0")
-        ping = self.lab.execute(f"{self.lab.identity}-east", "ping", "-c", "3", "-i", "0.05",
-                                "-W", "2", "10.9.0.2")
+        ping = self.lab.execute(f"{self.lab.identity}-east", "ping", "-c", 1, "-W", PATIENCE, "10.9.0.2")
         self.assertIn(" 0% packet loss", ping.stdout)
 
     def test_a_pulled_cable_takes_the_device_away(self):
         self.station("a10", Access(10))
         self.switch.remove_port("a10")
         with inside(self.space):
-            gone = wait_until(lambda: not os.path.exists("/proc/sys/net/ipv4/conf/a10"), 2)
+            gone = wait_until(lambda: not os.path.exists("/proc/sys/net/ipv4/conf/a10"), PATIENCE)
         self.assertTrue(gone)
 
 

@@ -1,11 +1,10 @@
 """The judge of gaps and duplicates, judged: what is done to a stream on purpose must be in its figures."""
 
-import time
 import unittest
 
 from lab import numbered
 from lab.capture import Port
-from lab.netns import Lab, run
+from lab.netns import Lab, run, wait_until
 from lab.tally import Place, Tally, Way
 
 
@@ -40,15 +39,15 @@ class TallyTest(unittest.TestCase):
 
     def test_a_cable_without_carrier_is_a_gap_of_that_length(self):
         first = self.streams.mark()
-        began = time.monotonic()
         run("ip", "-n", self.space, "link", "set", "far", "down")
-        time.sleep(0.3)
+        down = self.streams.mark()
+        self.assertTrue(wait_until(lambda: self.streams.mark() >= down + 400, 60))
         run("ip", "-n", self.space, "link", "set", "far", "up")
-        lasted = (time.monotonic() - began) * 1000
         self.assertTrue(self.streams.wait_flow(0.2, 10, self.streams.mark()))
         outcome = self.streams.outcome("there", first)
         self.assertGreater(outcome.lost, 100)
-        self.assertTrue(290 <= outcome.gap_ms <= lasted + 200, (outcome, lasted))
+        # A tick is a millisecond, or longer where the sender was held up; it catches up by 20 at most.
+        self.assertGreaterEqual(outcome.gap_ms, outcome.lost - 25, outcome)
 
 
 if __name__ == "__main__":

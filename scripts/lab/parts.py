@@ -1,0 +1,86 @@
+"""Runs the parts of a test run side by side, each exactly once and in a process of its own."""
+
+import re
+import resource
+import subprocess
+import tempfile
+import time
+from collections.abc import Mapping, Sequence
+from dataclasses import dataclass
+from typing import IO
+
+from .netns import die_with_parent
+from .report import Report
+
+_CLOSING = re.compile(r"^(\d+) passed, (\d+) failed(?:, (\d+) skipped)?\n?\Z", re.MULTILINE)
+# Far beyond what a part of ./scripts/test needs: a hang should fail that part, not the whole run.
+HANG_SECONDS = 900.0
+
+
+@dataclass(frozen=True)
+class _Running:
+    name: str
+    process: "subprocess.Popen[bytes]"
+    output: IO[bytes]
+    began: float
+
+
+def run(report: Report, commands: Mapping[str, Sequence[str]], jobs: int, hang_seconds: float = HANG_SECONDS) -> None:
+    """Starts the commands in their order, `jobs` at a time, and adds the output and the counts of each to the report.
+
+    A command ends its output with the closing line of a `Report`.
+    """
+    waiting = list(commands.items())
+    running: list[_Running] = []
+    try:
+        while waiting or running:
+            while waiting and len(running) < jobs:
+                running.append(_start(*waiting.pop(0)))
+            time.sleep(0.05)
+            for part in list(running):
+                cpu = _children_cpu_seconds()
+                if time.monotonic() > part.began + hang_seconds:
+                    _stop(part)
+                if part.process.poll() is not None:
+                    running.remove(part)
+                    _add(report, part, _children_cpu_seconds() - cpu)
+    finally:
+        for part in running:
+            _stop(part)
+
+
+def _start(name: str, command: Sequence[str]) -> _Running:
+    output = tempfile.TemporaryFile()  # noqa: SIM115 - `_add` closes it
+    process = subprocess.Popen(command, stdin=subprocess.DEVNULL, stdout=output, stderr=subprocess.STDOUT,
+                               preexec_fn=die_with_parent)
+    return _Running(name, process, output, time.monotonic())
+
+
+def _stop(part: _Running) -> None:
+    """SIGTERM first, so that the part removes its namespaces."""
+    part.process.terminate()
+    try:
+        part.process.wait(60)
+    except subprocess.TimeoutExpired:
+        part.process.kill()
+        part.process.wait()
+
+
+def _children_cpu_seconds() -> float:
+    usage = resource.getrusage(resource.RUSAGE_CHILDREN)
+    return usage.ru_utime + usage.ru_stime
+
+
+def _add(report: Report, part: _Running, cpu_seconds: float) -> None:
+    with part.output as file:
+        file.seek(0)
+        output = file.read().decode(errors="replace")
+    closing = _CLOSING.search(output)
+    report.line(output[:closing.start()].rstrip() if closing else output.rstrip())
+    passed, failed, skipped = (int(count or 0) for count in closing.groups()) if closing else (0, 0, 0)
+    report.passed += passed
+    report.failed += failed
+    report.skipped += skipped
+    if not failed and (not closing or part.process.returncode != 0):
+        report.check(f"{part.name} runs to its end", False, f"exit code {part.process.returncode}")
+    report.line(f"  -- {part.name}: {time.monotonic() - part.began:.0f} s, {cpu_seconds:.0f} s of CPU")
