@@ -7,8 +7,8 @@ default:
 # Everything quick that must hold before a push; writes nothing to the tree.
 check:
     cargo fmt --all --check
+    ./scripts/lint
     cargo clippy --workspace --all-targets --locked -- -D warnings
-    cargo run --quiet --locked -p xtask -- check
     ./scripts/test --rust
 
 # Format the tree.
