@@ -17,6 +17,7 @@ const fn short(kind: Kind) -> &'static str {
         Kind::StaticMac => "sm",
         Kind::TunnelZone => "tz",
         Kind::Tunnel => "tn",
+        Kind::Failover => "fo",
     }
 }
 
@@ -33,6 +34,7 @@ pub(crate) const fn resource_kind(kind: Kind) -> ResourceKind {
         Kind::StaticMac => ResourceKind::StaticMac,
         Kind::TunnelZone => ResourceKind::TunnelZone,
         Kind::Tunnel => ResourceKind::Tunnel,
+        Kind::Failover => ResourceKind::Failover,
     }
 }
 

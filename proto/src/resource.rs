@@ -17,10 +17,12 @@ use crate::field::{bad, mac, name, optional_vid, port_name, vid};
 use crate::v1;
 use crate::v1::resource::Spec;
 
+mod failover;
 mod mask;
 mod overlay;
 mod ports;
 
+pub use failover::failover;
 pub use mask::merge;
 pub use overlay::{bridge, host, tunnel, tunnel_zone};
 pub use ports::{access_port, gateway_bridge, lag, trunk};
@@ -39,6 +41,7 @@ pub fn kind(path: &str, raw: i32) -> Result<Kind, BadField> {
         Ok(R::StaticMac) => Ok(Kind::StaticMac),
         Ok(R::TunnelZone) => Ok(Kind::TunnelZone),
         Ok(R::Tunnel) => Ok(Kind::Tunnel),
+        Ok(R::Failover) => Ok(Kind::Failover),
         Ok(R::Unspecified) | Err(_) => Err(bad(path, &format!("{raw} is not a kind of object"))),
     }
 }
@@ -75,6 +78,9 @@ pub fn resources(topology: &Topology, kind: Kind) -> Vec<v1::Resource> {
         Kind::StaticMac => all(&topology.static_macs, Object::StaticMac),
         Kind::TunnelZone => all(&topology.tunnel_zones, Object::TunnelZone),
         Kind::Tunnel => all(&topology.tunnels, Object::Tunnel),
+        Kind::Failover => {
+            topology.failover.iter().map(|x| (&Object::Failover(*x)).into()).collect()
+        }
     }
 }
 
@@ -91,6 +97,7 @@ impl From<&Object> for v1::Resource {
             Object::StaticMac(x) => Spec::StaticMac(x.into()),
             Object::TunnelZone(x) => Spec::TunnelZone(x.into()),
             Object::Tunnel(x) => Spec::Tunnel(x.into()),
+            Object::Failover(x) => Spec::Failover(x.into()),
         };
         let name = object.reference().to_string();
         Self { name, spec: Some(spec), status: None, etag: String::new() }
@@ -103,7 +110,7 @@ pub fn read(path: &str, resource: &v1::Resource) -> Result<Object, BadField> {
     let Some(spec) = &resource.spec else {
         return Err(bad(
             path,
-            &"it has no spec: set one of host, bridge, gateway_bridge, lag, trunk, vlan_link, access_port, static_mac, tunnel_zone, tunnel",
+            &"it has no spec: set one of host, bridge, gateway_bridge, lag, trunk, vlan_link, access_port, static_mac, tunnel_zone, tunnel, failover",
         ));
     };
     let at_name = format!("{path}.name");
@@ -121,6 +128,7 @@ pub fn read(path: &str, resource: &v1::Resource) -> Result<Object, BadField> {
         Spec::Tunnel(x) => Object::Tunnel(tunnel(&at, id()?, x)?),
         Spec::VlanLink(x) => Object::VlanLink(vlan_link(&at, x)?),
         Spec::StaticMac(x) => Object::StaticMac(static_mac(&at, x)?),
+        Spec::Failover(x) => Object::Failover(failover(&at, x)?),
     };
     let own = object.reference();
     if resource.name.is_empty() || is_name_of(&resource.name, &own) {
@@ -142,6 +150,7 @@ pub fn kind_of(spec: &Spec) -> (Kind, &'static str) {
         Spec::StaticMac(_) => (Kind::StaticMac, "static_mac"),
         Spec::TunnelZone(_) => (Kind::TunnelZone, "tunnel_zone"),
         Spec::Tunnel(_) => (Kind::Tunnel, "tunnel"),
+        Spec::Failover(_) => (Kind::Failover, "failover"),
     }
 }
 

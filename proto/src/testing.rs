@@ -10,10 +10,10 @@ use bridge_model::compile::{MacLimit, OverLimit, StormLimits, StormRate};
 use bridge_model::lacp::{Mode, Rate};
 use bridge_model::replicated::Object;
 use bridge_model::topology::{
-    AccessPort, AdminState, Ageing, Attachment, BfdTimers, Binding, Bridge, GatewayBridge, Host,
-    IpFamily, LacpOptions, Lag, LinkKey, MssClamp, NeighborSuppression, RedundancyMode,
-    ReservedPolicy, Route, StaticKey, StaticMac, StormControl, Topology, TrunkPort, Tunnel,
-    TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, VlanLink, VlanSet, Vtep,
+    AccessPort, AdminState, Ageing, Attachment, BfdTimers, Binding, Bridge, Failover,
+    GatewayBridge, Host, IpFamily, LacpOptions, Lag, LinkKey, MssClamp, NeighborSuppression,
+    RedundancyMode, ReservedPolicy, Route, StaticKey, StaticMac, StormControl, Topology, TrunkPort,
+    Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, VlanLink, VlanSet, Vtep,
 };
 use bridge_model::types::{IndividualMac, MacAddr, Name, Tpid, VlanId, Vni};
 use proptest::collection::{btree_map, btree_set, vec};
@@ -239,6 +239,13 @@ fn tunnel() -> impl Strategy<Value = Tunnel> {
         .prop_map(|(name, zone, remote, bridges, bfd)| Tunnel { name, zone, remote, bridges, bfd })
 }
 
+/// Timers other than the defaults.
+pub(crate) fn failover() -> impl Strategy<Value = Failover> {
+    (6..=1000_u64, 3..=30_u64).prop_map(|(millis, multiplier)| {
+        Failover::new(Duration::from_millis(millis), multiplier).unwrap()
+    })
+}
+
 fn lacp() -> impl Strategy<Value = LacpOptions> {
     let mode = prop_oneof![Just(Mode::Active), Just(Mode::Passive)];
     let rate = prop_oneof![Just(Rate::Fast), Just(Rate::Slow)];
@@ -275,6 +282,7 @@ pub(crate) fn object() -> BoxedStrategy<Object> {
         static_mac().prop_map(Object::StaticMac).boxed(),
         tunnel_zone().prop_map(Object::TunnelZone).boxed(),
         tunnel().prop_map(Object::Tunnel).boxed(),
+        failover().prop_map(Object::Failover).boxed(),
     ]
     // Small, so that what is made of many of them fits on the stack of a test.
     .boxed()

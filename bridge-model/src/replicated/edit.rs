@@ -38,7 +38,7 @@ impl Staged<'_> {
                 match presence {
                     Presence::Absent if self.has(&name) => return Err(Refusal::Exists(name)),
                     Presence::Present if !self.has(&name) => return Err(Refusal::Missing(name)),
-                    _ => self.set(name, Some(object.clone())),
+                    _ => self.set(name, object.stored()),
                 }
             }
             Edit::Remove { object, allow_missing } => {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 
 use super::ObjectChange;
 use crate::topology::{
-    AccessPort, Bridge, GatewayBridge, Host, Kind, Lag, LinkKey, ObjectRef, StaticKey, StaticMac,
-    Topology, TrunkPort, Tunnel, TunnelZone, VlanLink,
+    AccessPort, Bridge, Failover, GatewayBridge, Host, Kind, Lag, LinkKey, ObjectRef, StaticKey,
+    StaticMac, Topology, TrunkPort, Tunnel, TunnelZone, VlanLink,
 };
 use crate::types::{MacAddr, Name, VlanId};
 
@@ -23,6 +23,7 @@ pub enum Object {
     StaticMac(StaticMac),
     TunnelZone(TunnelZone),
     Tunnel(Tunnel),
+    Failover(Failover),
 }
 
 impl Object {
@@ -39,6 +40,15 @@ impl Object {
             Self::StaticMac(entry) => ObjectRef::new(Kind::StaticMac, &entry.key),
             Self::TunnelZone(zone) => ObjectRef::new(Kind::TunnelZone, &zone.name),
             Self::Tunnel(tunnel) => ObjectRef::new(Kind::Tunnel, &tunnel.name),
+            Self::Failover(_) => Failover::reference(),
+        }
+    }
+
+    /// What a site holds once this object is put into it: nothing for default fail-over timers.
+    pub(super) fn stored(&self) -> Option<Self> {
+        match self {
+            Self::Failover(timers) => timers.unless_default().map(Self::Failover),
+            other => Some(other.clone()),
         }
     }
 }
@@ -96,6 +106,7 @@ impl Topology {
             }
             Kind::TunnelZone => self.tunnel_zones.get(id).cloned().map(Object::TunnelZone),
             Kind::Tunnel => self.tunnels.get(id).cloned().map(Object::Tunnel),
+            Kind::Failover => self.failover.filter(|_| id == Failover::ID).map(Object::Failover),
         }
     }
 
@@ -116,6 +127,7 @@ impl Topology {
             .chain(statics.into_iter().map(Object::StaticMac))
             .chain(wrapped(&self.tunnel_zones, Object::TunnelZone))
             .chain(wrapped(&self.tunnels, Object::Tunnel))
+            .chain(self.failover.map(Object::Failover))
             .collect()
     }
 
@@ -142,6 +154,7 @@ impl Topology {
                 self.tunnel_zones.insert(new.name.clone(), new).map(Object::TunnelZone)
             }
             Object::Tunnel(new) => self.tunnels.insert(new.name.clone(), new).map(Object::Tunnel),
+            Object::Failover(new) => self.failover.replace(new).map(Object::Failover),
         }
     }
 
@@ -159,6 +172,7 @@ impl Topology {
             Kind::StaticMac => self.static_macs.remove(&static_key(id)?).map(Object::StaticMac),
             Kind::TunnelZone => self.tunnel_zones.remove(id).map(Object::TunnelZone),
             Kind::Tunnel => self.tunnels.remove(id).map(Object::Tunnel),
+            Kind::Failover => self.failover.take_if(|_| id == Failover::ID).map(Object::Failover),
         }
     }
 
@@ -175,6 +189,13 @@ impl Topology {
         compare(&self.static_macs, &newer.static_macs, Object::StaticMac, &mut found);
         compare(&self.tunnel_zones, &newer.tunnel_zones, Object::TunnelZone, &mut found);
         compare(&self.tunnels, &newer.tunnels, Object::Tunnel, &mut found);
+        if self.failover != newer.failover {
+            found.push(ObjectChange {
+                object: Failover::reference(),
+                before: self.failover.map(Object::Failover),
+                after: newer.failover.map(Object::Failover),
+            });
+        }
         found.sort_by(|a, b| a.object.cmp(&b.object));
         found
     }

@@ -6,8 +6,8 @@ use std::fmt;
 use super::error::{OtherPlace, SiteError};
 use super::node::{Node, Place, Value};
 use super::object::Object;
-use super::overlay;
 use super::values::{self, Errors};
+use super::{failover, overlay};
 use crate::compile::{MacLimit, OverLimit};
 use crate::nearest::nearest;
 use crate::topology::{
@@ -63,8 +63,10 @@ impl<'n> Document<'n> {
 
     fn read_list(&mut self, kind: Kind, node: &'n Node) {
         let items = match &node.value {
-            Value::List(items) => items,
             Value::Null => return,
+            // The one key that holds a single object.
+            _ if kind == Kind::Failover => std::slice::from_ref(node),
+            Value::List(items) => items.as_slice(),
             other => {
                 let message =
                     format!("expected a list of {}, found {}", kind.collection(), other.what());
@@ -90,6 +92,8 @@ impl<'n> Document<'n> {
                     self.insert(kind, item, overlay::tunnel_zone, |t| &mut t.tunnel_zones)
                 }
                 Kind::Tunnel => self.insert(kind, item, overlay::tunnel, |t| &mut t.tunnels),
+                Kind::Failover => failover::read(&mut self.errors, item)
+                    .map(|timers| self.topology.failover = Some(timers)),
             };
             if read.is_none() {
                 self.incomplete.insert(kind);

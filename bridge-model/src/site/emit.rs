@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 
-use crate::topology::Topology;
+use crate::topology::{Kind, Topology, Value};
 
 /// The site file of a topology: what [`super::parse`] reads as the same topology. Objects stand in a
 /// fixed order, one to a line; what is at its default is left out.
@@ -10,6 +10,14 @@ pub fn to_yaml(topology: &Topology) -> String {
     let mut yaml = String::new();
     let mut last = None;
     for (object, fields) in topology.described() {
+        if object.kind == Kind::Failover {
+            let entries = fields.into_iter().map(|field| (field.key, field.value)).collect();
+            push(
+                &mut yaml,
+                format_args!("{}: {}\n", object.kind.collection(), Value::Map(entries)),
+            );
+            continue;
+        }
         if last != Some(object.kind) {
             last = Some(object.kind);
             push(&mut yaml, format_args!("{}:\n", object.kind.collection()));

@@ -7,6 +7,7 @@
 mod document;
 mod emit;
 mod error;
+mod failover;
 mod node;
 mod object;
 mod overlay;
@@ -15,13 +16,15 @@ mod values;
 pub use emit::to_yaml;
 pub use error::{OtherPlace, SiteError, SiteErrors};
 
-use crate::topology::Topology;
+use crate::topology::{Failover, Topology};
 
 /// Reads a site file. Every error is found at once: unknown keys, values, and the limits of
 /// [`Topology::check`]; only a text that is not YAML at all ends at its first error. `source_name`
 /// stands before line and column in the messages.
 pub fn parse(source_name: &str, text: &str) -> Result<Topology, SiteErrors> {
-    parse_over(source_name, text, &Topology::default())
+    let mut site = parse_over(source_name, text, &Topology::default())?;
+    site.failover = site.failover.and_then(Failover::unless_default);
+    Ok(site)
 }
 
 /// Reads a document that is to be laid over `base`: its objects may refer to those of `base`, and

@@ -133,6 +133,7 @@ impl Topology {
         merged.static_macs.extend(newer.static_macs);
         merged.tunnel_zones.extend(newer.tunnel_zones);
         merged.tunnels.extend(newer.tunnels);
+        merged.failover = newer.failover.or(merged.failover);
         merged
     }
 }

@@ -119,6 +119,7 @@ impl Topology {
             Kind::AccessPort => self.access_ports.contains_key(id),
             Kind::TunnelZone => self.tunnel_zones.contains_key(id),
             Kind::Tunnel => self.tunnels.contains_key(id),
+            Kind::Failover => self.failover.is_some() && id == super::Failover::ID,
             Kind::VlanLink => self.vlan_links.keys().any(|key| key.to_string() == id),
             Kind::StaticMac => self.static_macs.keys().any(|key| key.to_string() == id),
         }

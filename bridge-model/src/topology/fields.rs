@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 use std::fmt;
+use std::time::Duration;
 
 use super::objects::{
     AccessPort, Attachment, Binding, Bridge, GatewayBridge, ReservedPolicy, StaticMac,
@@ -11,7 +12,9 @@ use super::objects::{
 use super::overlay::{
     BfdTimers, Host, IpFamily, Route, Tunnel, TunnelDscp, TunnelZone, UdpChecksum, UnderlayLink,
 };
-use super::{Ageing, Kind, LacpOptions, Lag, ObjectRef, RedundancyMode, Topology, VlanSet};
+use super::{
+    Ageing, Failover, Kind, LacpOptions, Lag, ObjectRef, RedundancyMode, Topology, VlanSet,
+};
 use crate::compile::{MacLimit, OverLimit, StormLimits, StormRate};
 use crate::lacp::{Mode, Rate};
 use crate::types::{Tpid, VlanId};
@@ -346,14 +349,17 @@ fn dscp(dscp: TunnelDscp) -> Value {
     }
 }
 
+fn interval(interval: Duration) -> Value {
+    Value::Text(match interval.subsec_millis() {
+        0 => format!("{}s", interval.as_secs()),
+        _ => format!("{}ms", interval.as_millis()),
+    })
+}
+
 fn bfd(bfd: Option<BfdTimers>) -> Value {
     let Some(bfd) = bfd else { return Value::text("off") };
-    let interval = match bfd.interval.subsec_millis() {
-        0 => format!("{}s", bfd.interval.as_secs()),
-        _ => format!("{}ms", bfd.interval.as_millis()),
-    };
     let multiplier = Value::Number(bfd.multiplier.into());
-    Value::Map(vec![("interval", Value::Text(interval)), ("multiplier", multiplier)])
+    Value::Map(vec![("interval", interval(bfd.interval)), ("multiplier", multiplier)])
 }
 
 fn tunnel_zone(zone: &TunnelZone) -> Fields {
@@ -383,6 +389,12 @@ fn tunnel(tunnel: &Tunnel) -> Fields {
         .or_default("bfd", bfd(tunnel.bfd), tunnel.bfd.is_none())
 }
 
+fn failover(timers: Failover) -> Fields {
+    Fields::default()
+        .plain("heartbeatInterval", interval(timers.heartbeat_interval()))
+        .plain("multiplier", Value::Number(timers.multiplier().into()))
+}
+
 impl Topology {
     /// Every object with its fields, kind by kind in the order of [`Kind::ALL`].
     pub(crate) fn described(&self) -> Vec<(ObjectRef, Vec<Field>)> {
@@ -403,6 +415,7 @@ impl Topology {
                 .filter(|(id, object)| others.get(id) != Some(object))
                 .map(move |(id, object)| (ObjectRef::new(kind, id), fields(object).0))
         }
+        let timers = self.failover.filter(|_| self.failover != other.failover);
         all(Kind::Host, &self.hosts, &other.hosts, host)
             .chain(all(Kind::Bridge, &self.bridges, &other.bridges, bridge))
             .chain(all(
@@ -418,6 +431,7 @@ impl Topology {
             .chain(all(Kind::StaticMac, &self.static_macs, &other.static_macs, static_mac))
             .chain(all(Kind::TunnelZone, &self.tunnel_zones, &other.tunnel_zones, tunnel_zone))
             .chain(all(Kind::Tunnel, &self.tunnels, &other.tunnels, tunnel))
+            .chain(timers.map(|timers| (Failover::reference(), failover(timers).0)))
             .collect()
     }
 

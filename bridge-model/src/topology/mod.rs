@@ -7,6 +7,7 @@ mod check_addresses;
 mod check_tunnels;
 mod check_underlay;
 mod error;
+mod failover;
 mod fields;
 mod lag;
 mod object_ref;
@@ -19,6 +20,7 @@ use std::collections::BTreeMap;
 
 pub use change::{Change, Difference, Prune};
 pub use error::TopologyError;
+pub use failover::{Failover, InvalidFailover};
 pub(crate) use fields::UNLIMITED;
 pub use fields::Value;
 pub use lag::{LacpOptions, Lag};
@@ -61,6 +63,9 @@ pub struct Topology {
     pub tunnel_zones: BTreeMap<Name, TunnelZone>,
     /// Tunnels to foreign endpoints.
     pub tunnels: BTreeMap<Name, Tunnel>,
+    /// The fail-over timers. In a site, `None` stands for the defaults. A document that is laid over a site
+    /// may spell the defaults out, to return to them.
+    pub failover: Option<Failover>,
 }
 
 impl Topology {

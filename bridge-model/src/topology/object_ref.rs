@@ -25,6 +25,8 @@ pub enum Kind {
     TunnelZone,
     /// [`super::Tunnel`]
     Tunnel,
+    /// [`super::Failover`], of which a site has one at most
+    Failover,
 }
 
 impl Kind {
@@ -40,6 +42,7 @@ impl Kind {
         Self::StaticMac,
         Self::TunnelZone,
         Self::Tunnel,
+        Self::Failover,
     ];
 
     /// The key of the list in a site file, which is also the collection in the API and CLI.
@@ -55,6 +58,7 @@ impl Kind {
             Self::StaticMac => "staticMacs",
             Self::TunnelZone => "tunnelZones",
             Self::Tunnel => "tunnels",
+            Self::Failover => "failover",
         }
     }
 
@@ -71,6 +75,7 @@ impl Kind {
             Self::StaticMac => "static MAC",
             Self::TunnelZone => "tunnel zone",
             Self::Tunnel => "tunnel",
+            Self::Failover => "failover setting",
         }
     }
 

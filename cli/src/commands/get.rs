@@ -101,6 +101,7 @@ fn headings(kind: Kind) -> &'static [&'static str] {
             &["NAME", "KIND", "HOSTS", "IP VERSION", "UDP PORT", "UDP CHECKSUM", "DSCP", "BFD"]
         }
         Kind::Tunnel => &["NAME", "ZONE", "REMOTE", "BRIDGES", "BFD"],
+        Kind::Failover => &["NAME", "HEARTBEAT INTERVAL", "MULTIPLIER"],
     }
 }
 
@@ -207,6 +208,9 @@ fn cells_of(spec: &Spec, effective_mtu: Option<u32>) -> Vec<String> {
             tunnel.bridges.join(","),
             bfd(tunnel.bfd.as_ref()),
         ],
+        Spec::Failover(timers) => {
+            vec![span(timers.heartbeat_interval.as_ref()), timers.multiplier.to_string()]
+        }
     }
 }
 

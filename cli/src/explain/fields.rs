@@ -450,6 +450,24 @@ const FIELDS: &[Field] = &[
     optional("tunnels.bfd", BFD, "off", "How the endpoint is watched; it has to speak BFD then."),
     optional("tunnels.bfd.interval", INTERVAL, "100ms", INTERVAL_MEANING),
     optional("tunnels.bfd.multiplier", MULTIPLIER, "3", MULTIPLIER_MEANING),
+    optional(
+        "failover",
+        "{heartbeatInterval: 5ms, multiplier: 4}",
+        "these values",
+        "The fail-over timers of the whole site. A lease lasts the interval times the multiplier, 30s at most; a backup takes over about 1.2 leases after its forwarder was last heard.",
+    ),
+    optional(
+        "failover.heartbeatInterval",
+        "5ms to 10s",
+        "5ms",
+        "How often gateways and witnesses send each other heartbeats.",
+    ),
+    optional(
+        "failover.multiplier",
+        "3 to 255",
+        "4",
+        "How many heartbeat intervals a forwarder may go on without an answer from a majority of the arbiters.",
+    ),
 ];
 
 /// Every field as a topic.

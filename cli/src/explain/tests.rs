@@ -93,6 +93,7 @@ tunnelZones:
 tunnels:
 - {name: far, zone: underlay, remote: 192.0.2.9, bridges: [web],
    bfd: {interval: 1s, multiplier: 5}}
+failover: {heartbeatInterval: 100ms, multiplier: 10}
 "#,
     r"
 hosts: [{name: gw-a}]

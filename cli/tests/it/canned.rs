@@ -287,6 +287,7 @@ pub(crate) fn kind(resource: &Resource) -> ResourceKind {
         Some(Spec::StaticMac(_)) => ResourceKind::StaticMac,
         Some(Spec::TunnelZone(_)) => ResourceKind::TunnelZone,
         Some(Spec::Tunnel(_)) => ResourceKind::Tunnel,
+        Some(Spec::Failover(_)) => ResourceKind::Failover,
     }
 }
 

@@ -225,6 +225,7 @@ fn kind(collection: &str) -> Result<i32, Status> {
         Kind::StaticMac => R::StaticMac,
         Kind::TunnelZone => R::TunnelZone,
         Kind::Tunnel => R::Tunnel,
+        Kind::Failover => R::Failover,
     }))
 }
 

@@ -46,6 +46,7 @@ staticMacs:
 - {bridge: web, mac: "52:54:00:00:00:01", port: p1}
 - {bridge: web, mac: "52:54:00:00:00:02", port: trunk0, vid: 10}
 - {bridge: raw, mac: 52:54:00:00:00:03, port: p2, payloadVid: 99}
+failover: {heartbeatInterval: 100ms, multiplier: 10}
 "#;
 
 fn parsed() -> Topology {
@@ -77,7 +78,7 @@ fn vid(raw: u16) -> VlanId {
 
 #[test]
 fn every_kind_has_a_number_on_the_wire_and_zero_is_none() {
-    let kinds: Vec<_> = (1..=10).map(|raw| kind("kind", raw).unwrap()).collect();
+    let kinds: Vec<_> = (1..=11).map(|raw| kind("kind", raw).unwrap()).collect();
 
     assert!(Kind::ALL.iter().all(|kind| kinds.contains(kind)));
     assert_eq!(kind("kind", 0).unwrap_err().field, "kind");

@@ -1,0 +1,90 @@
+//! The `failover` key of a site document.
+
+use std::time::Duration;
+
+use super::node::Node;
+use super::object::Object;
+use super::values::{self, Errors};
+use crate::topology::{Failover, InvalidFailover, Kind};
+
+const INTERVAL: &str = "heartbeatInterval";
+const MULTIPLIER: &str = "multiplier";
+
+/// Reads the timers; a key that is left out has its default.
+pub(super) fn read(errors: &mut Errors, node: &Node) -> Option<Failover> {
+    let mut object = Object::open(errors, node, Kind::Failover.noun())?;
+    let interval = object.optional(INTERVAL, interval);
+    let multiplier = object.optional(MULTIPLIER, |errors, node| {
+        values::number(errors, node, "a number from 3 to 255")
+    });
+    let timers = Failover::new(
+        interval.unwrap_or(Failover::DEFAULT.heartbeat_interval()),
+        multiplier.unwrap_or(Failover::DEFAULT.multiplier().into()),
+    );
+    if let Err(error) = timers {
+        let is_multiplier = matches!(error, InvalidFailover::Multiplier(_));
+        let key = if is_multiplier { MULTIPLIER } else { INTERVAL };
+        object.refuse(key, &error.to_string(), error.help());
+    }
+    object.close();
+    timers.ok()
+}
+
+fn interval(errors: &mut Errors, node: &Node) -> Option<Duration> {
+    let expected = "a duration such as 100ms or 1s";
+    let text = values::scalar(errors, node, expected)?;
+    values::duration(text, &[("ms", 1), ("s", 1000)]).map(Duration::from_millis).or_else(|| {
+        let help = "write whole milliseconds or seconds with their unit: 100ms, 1s";
+        values::refuse(errors, node, format!("{text:?} is not {expected}"), help)
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use crate::site::{parse, parse_over, to_yaml};
+    use crate::topology::{Failover, Prune, Topology};
+
+    const SLOW: &str = "failover: {heartbeatInterval: 100ms, multiplier: 10}\n";
+
+    #[test]
+    fn timers_are_exported_as_they_were_written() {
+        let site = parse("site", SLOW).unwrap();
+        assert_eq!(site.failover_timers().lease().as_millis(), 1000);
+        assert_eq!(to_yaml(&site), SLOW);
+    }
+
+    #[test]
+    fn default_timers_are_the_same_site_as_none() {
+        let site = parse("site", "failover: {heartbeatInterval: 5ms, multiplier: 4}").unwrap();
+        assert_eq!(site, Topology::default());
+    }
+
+    #[test]
+    fn a_document_changes_the_timers_only_if_it_names_them_or_prunes() {
+        let slow = parse("site", SLOW).unwrap();
+        let after = |text, prune| {
+            slow.merge(&parse_over("document", text, &slow).unwrap(), prune).failover_timers()
+        };
+        assert_eq!(after("bridges: [{name: web}]", Prune::Keep), slow.failover_timers());
+        assert_eq!(after("bridges: [{name: web}]", Prune::Remove), Failover::DEFAULT);
+        assert_eq!(after("failover: {}", Prune::Keep), Failover::DEFAULT);
+    }
+
+    #[test]
+    fn timers_out_of_range_are_refused_with_the_range() {
+        for (timers, expected) in [
+            ("{heartbeatInterval: 4ms}", "5ms to 10s"),
+            ("{heartbeatInterval: 11s}", "5ms to 10s"),
+            ("{multiplier: 2}", "3 to 255"),
+            ("{multiplier: 256}", "3 to 255"),
+            ("{heartbeatInterval: 1s, multiplier: 31}", "30s at most"),
+            ("{heartbeat: 1s}", "no key `heartbeat`"),
+        ] {
+            let errors = parse("site", &format!("failover: {timers}")).unwrap_err().to_string();
+            assert!(errors.contains(expected), "{timers}: {errors}");
+        }
+        for timers in ["{multiplier: 3}", "{heartbeatInterval: 10s, multiplier: 3}"] {
+            assert!(parse("site", &format!("failover: {timers}")).is_ok(), "{timers}");
+        }
+    }
+}
