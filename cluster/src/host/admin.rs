@@ -63,9 +63,9 @@ pub(super) async fn init(
     let me = shared.identity().ok_or_else(not_initialised)?;
     let already = shared.trust().is_some();
     if !already {
-        let (tls, wall) = (shared.directory.tls(), shared.options.wall.clone());
+        let (directory, wall) = (shared.directory.clone(), shared.options.wall.clone());
         let identity = MemberIdentity { cluster: me.cluster, node: me.node };
-        blocking(move || trust::found(&tls, identity, &wall)).await?;
+        blocking(move || trust::found(&directory.lock_keys()?, identity, &wall)).await?;
         let (reply, done) = oneshot::channel();
         let stopping = || Failure::new(ErrorReason::Stopping, "this host is stopping");
         orders.send(Order::Initialised(reply)).await.map_err(|_| stopping())?;

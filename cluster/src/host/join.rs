@@ -21,7 +21,6 @@ use tokio::sync::{mpsc, oneshot};
 
 use super::admin::{blocking, no_peer_address, voters_and_notes};
 use super::admission::token_invalid;
-use super::layout;
 use super::life::Order;
 use super::shared::{Shared, others};
 use super::trust::{self, Given};
@@ -61,9 +60,10 @@ pub(super) async fn join(
     let staging = shared.directory.joining();
     let files = KeyDirectory::new(staging.tls());
     let csr = blocking({
-        let staging = staging.clone();
+        let (directory, staging) = (shared.directory.clone(), staging.clone());
         move || {
-            staging.open().map_err(|error| of_layout(&error))?;
+            let _keys = directory.lock_keys()?;
+            staging.open()?;
             let key = files.member_key().map_err(|error| storage(&error))?;
             key.signing_request().map_err(|error| storage(&error))
         }
@@ -192,14 +192,15 @@ async fn stage(shared: &Arc<Shared>, response: JoinResponse) -> Result<Identity,
         client_ca: of(response.client_ca),
         keys: (response.peer_ca_key.to_vec(), response.client_ca_key.to_vec()),
     };
-    let staging = shared.directory.joining();
+    let directory = shared.directory.clone();
     blocking(move || {
+        let (_keys, staging) = (directory.lock_keys()?, directory.joining());
         trust::keep(&staging.tls(), given)?;
-        let path = staging.fresh_store().map_err(|error| of_layout(&error))?;
+        let path = staging.fresh_store()?;
         let store = Store::open(&path, Execution::Inline).map_err(|error| storage(&error))?;
         store.set_identity(identity).map_err(|error| storage(&error))?;
         drop(store);
-        staging.sync().map_err(|error| of_layout(&error))
+        Ok(staging.sync()?)
     })
     .await?;
     Ok(identity)
@@ -214,8 +215,7 @@ async fn keep_site(shared: &Arc<Shared>) -> Result<(), Failure> {
     let (directory, now) = (shared.directory.clone(), (shared.options.wall)());
     blocking(move || {
         let text = site::to_yaml(&state.topology);
-        let path = directory.keep_site(&text, state.cluster, now);
-        let path = path.map_err(|error| of_layout(&error))?;
+        let path = directory.keep_site(&text, state.cluster, now)?;
         tracing::info!(path = %path.display(), "the site that the cluster's replaces is kept");
         Ok(())
     })
@@ -274,10 +274,6 @@ fn nonsense(what: &str) -> Failure {
     let message =
         format!("the member that admits this host gave an answer that makes no sense: {what}");
     Failure::new(ErrorReason::Internal, message)
-}
-
-fn of_layout(error: &layout::LayoutError) -> Failure {
-    storage(error)
 }
 
 fn storage(error: &dyn std::fmt::Display) -> Failure {

@@ -20,6 +20,10 @@ use std::os::unix::fs::{DirBuilderExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use bridge_model::replicated::{ClusterId, WallTime};
+use proto::failure::Failure;
+use proto::v1::ErrorReason;
+
+use crate::security::files::KeyDirectory;
 
 /// Only the daemon reads it: the store holds digests of tokens, `tls` holds keys.
 const DIRECTORY_MODE: u32 = 0o700;
@@ -50,6 +54,19 @@ pub fn has_store(directory: &Path) -> bool {
     directory.store().exists() || directory.joined().exists()
 }
 
+impl From<LayoutError> for Failure {
+    fn from(error: LayoutError) -> Self {
+        Self::new(ErrorReason::StorageFailed, error.to_string())
+    }
+}
+
+/// Exclusive access to the keys and certificates of a host, among threads and processes, until dropped.
+#[derive(Debug)]
+pub(super) struct KeysLock {
+    pub(super) files: KeyDirectory,
+    _directory: File,
+}
+
 /// The directory of a host.
 #[derive(Clone, Debug)]
 pub(super) struct Directory(PathBuf);
@@ -69,6 +86,14 @@ impl Directory {
 
     pub(super) fn tls(&self) -> PathBuf {
         self.0.join("tls")
+    }
+
+    /// Waits until nobody else writes keys or certificates, or moves their directory.
+    pub(super) fn lock_keys(&self) -> Result<KeysLock, LayoutError> {
+        // On this directory, because `tls` is renamed. It needs no room on a full disk.
+        let directory = File::open(&self.0).map_err(failed(&self.0, "open it"))?;
+        directory.lock().map_err(failed(&self.0, "lock it"))?;
+        Ok(KeysLock { files: KeyDirectory::new(self.tls()), _directory: directory })
     }
 
     /// Where a join collects what it is given.
@@ -104,6 +129,7 @@ impl Directory {
         if !joined.exists() {
             return Ok(());
         }
+        let _keys = self.lock_keys()?;
         // Those that are not there were moved before an interruption. If that was while the rest was
         // removed, the name for what was there before may be gone, and nothing needs it.
         let left: Vec<_> = PARTS.into_iter().filter(|part| joined.join(part).exists()).collect();
@@ -129,6 +155,7 @@ impl Directory {
 
     /// Moves keys aside that belong to no store.
     pub(super) fn retire_keys(&self, now: WallTime) -> Result<(), LayoutError> {
+        let _keys = self.lock_keys()?;
         let tls = self.tls();
         let kept = self.0.join(format!("tls.old-{}", now.0));
         fs::rename(&tls, &kept).map_err(failed(&tls, "move it aside"))?;

@@ -21,8 +21,8 @@ impl Cluster {
     /// # Errors
     /// `NOT_INITIALISED`: there are no certificates yet; or the files cannot be used.
     pub fn api_tls(&self, address: SocketAddr) -> Result<Arc<rustls::ServerConfig>, Failure> {
-        renew_server(&self.shared, address)?;
         *self.shared.api_address.lock() = Some(address);
+        renew_server(&self.shared, address)?;
         let paths = KeyDirectory::new(self.shared.directory.tls()).server_paths();
         if !paths.certificate.exists() {
             let message = format!(
@@ -51,33 +51,40 @@ impl Cluster {
     }
 }
 
-/// Issues the certificate of the API server, if there is none or ours is due. One that somebody else
-/// issued is the operator's: they renew it. Returns whether there is a new one.
+/// Issues the certificate of the API server if there is none, or if ours is due or does not match the key.
+/// One that somebody else issued is the operator's: they renew it. Returns whether there is a new one.
 pub(super) fn renew_server(shared: &Shared, address: SocketAddr) -> Result<bool, Failure> {
-    let files = KeyDirectory::new(shared.directory.tls());
+    let keys = shared.directory.lock_keys()?;
+    let files = &keys.files;
     let path = files.server_paths().certificate;
     let Some(authority) = files.load_authority(Root::Client).map_err(|error| unusable(&error))?
     else {
         return Ok(false);
     };
     let now = (shared.options.wall)();
-    let due = match std::fs::read(&path) {
+    let present = match std::fs::read(&path) {
         Ok(pem) => {
-            let chain = pki::certificates_from_pem(&pem).unwrap_or_default();
-            chain.first().is_some_and(|own| {
-                pki::names_issuer(own, authority.certificate())
-                    && pki::renewal_due(own, now).unwrap_or(false)
-            })
+            let first = pki::certificates_from_pem(&pem).unwrap_or_default().into_iter().next();
+            match first.filter(|own| pki::names_issuer(own, authority.certificate())) {
+                None => return Ok(false),
+                ours => ours,
+            }
         }
-        Err(error) if error.kind() == std::io::ErrorKind::NotFound => true,
+        Err(error) if error.kind() == std::io::ErrorKind::NotFound => None,
         Err(error) => return Err(unusable(&format!("cannot read {}: {error}", path.display()))),
     };
-    if due {
-        let issued = authority.issue_server(&api_names(&shared.options, address), now);
-        let issued = issued.map_err(|error| unusable(&error))?;
-        files.save_server(&issued).map_err(|error| unusable(&error))?;
+    let key = files.server_key().map_err(|error| unusable(&error))?;
+    match present {
+        Some(own) if !key.matches(&own) => {
+            tracing::warn!(path = %path.display(), "the certificate does not match its key and is issued again");
+        }
+        Some(own) if !pki::renewal_due(&own, now).unwrap_or(false) => return Ok(false),
+        _ => {}
     }
-    Ok(due)
+    let certificate = authority.issue_server(&key, &api_names(&shared.options, address), now);
+    let certificate = certificate.map_err(|error| unusable(&error))?;
+    files.save_server(&certificate).map_err(|error| unusable(&error))?;
+    Ok(true)
 }
 
 fn unusable(why: &dyn ToString) -> Failure {

@@ -69,7 +69,8 @@ async fn renew(
             Some(certificate) => certificate,
             None => ask(shared, me, transport, &request).await?,
         };
-        blocking(move || trust.renew(certificate)).await?;
+        let directory = shared.directory.clone();
+        blocking(move || trust.renew(&directory.lock_keys()?, certificate)).await?;
         tracing::info!("the certificate of this member was renewed");
     }
     let address = *shared.api_address.lock();

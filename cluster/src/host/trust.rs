@@ -11,10 +11,11 @@ use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 
 use super::StartError;
+use super::layout::KeysLock;
 use crate::node::Wall;
 use crate::security::files::{FileError, KeyDirectory};
 use crate::security::identity::{Certified, MemberIdentity};
-use crate::security::pki::{self, Authority, Issued, PkiError, PrivateKey, Root};
+use crate::security::pki::{self, Authority, PkiError, PrivateKey, Root};
 use crate::security::reload::Material;
 use crate::transport::Transport;
 use crate::transport::client::GrpcTransport;
@@ -114,7 +115,7 @@ impl Trust {
     }
 
     /// Takes a renewed certificate into use: connections that are made from now on have it.
-    pub(super) fn renew(&self, certificate: Vec<u8>) -> Result<(), Failure> {
+    pub(super) fn renew(&self, keys: &KeysLock, certificate: Vec<u8>) -> Result<(), Failure> {
         let foreign = |why: &str| {
             Failure::new(ErrorReason::Internal, format!("the renewed certificate is {why}"))
         };
@@ -123,9 +124,11 @@ impl Trust {
         if certified.identity != self.own.identity || certified.key != self.own.key {
             return Err(foreign("for somebody else, or for another key"));
         }
-        let key = self.files.member_key().map_err(|error| of_files(&error))?;
-        let issued = Issued { certificate: certificate.into(), key };
-        self.files.save_member(&issued, &self.peer_ca).map_err(|error| of_files(&error))
+        // The host may have joined another cluster since it asked.
+        if !keys.files.member_key().map_err(|error| of_files(&error))?.matches(&certificate) {
+            return Err(foreign("for a key that this host no longer has"));
+        }
+        keys.files.save_member(&certificate.into(), &self.peer_ca).map_err(|error| of_files(&error))
     }
 
     /// A certificate for a member that asks for it.
@@ -145,12 +148,11 @@ impl Trust {
 /// Makes the authorities of a cluster and the certificate of its first member. What an interrupted
 /// attempt left is used again; the certificate of the member, by which a directory counts as complete,
 /// comes last.
-pub(super) fn found(
-    directory: &Path,
-    identity: MemberIdentity,
-    wall: &Wall,
-) -> Result<(), Failure> {
-    let files = KeyDirectory::new(directory);
+pub(super) fn found(keys: &KeysLock, identity: MemberIdentity, wall: &Wall) -> Result<(), Failure> {
+    let files = &keys.files;
+    if files.is_initialised() {
+        return Ok(());
+    }
     let now = wall();
     let authority = |root| -> Result<Authority, Failure> {
         if let Some(authority) = files.load_authority(root).map_err(|error| of_files(&error))? {
@@ -167,8 +169,7 @@ pub(super) fn found(
     let request = key.signing_request().map_err(|error| internal(&error))?;
     let certificate =
         peers.issue_member(&request, identity, now).map_err(|error| internal(&error))?;
-    let issued = Issued { certificate, key };
-    files.save_member(&issued, peers.certificate()).map_err(|error| of_files(&error))
+    files.save_member(&certificate, peers.certificate()).map_err(|error| of_files(&error))
 }
 
 /// What a host that joins was given.
@@ -198,8 +199,11 @@ pub(super) fn keep(directory: &Path, given: Given) -> Result<(), Failure> {
         files.save_authority(&authority).map_err(|error| of_files(&error))?;
     }
     let key = files.member_key().map_err(|error| of_files(&error))?;
-    let issued = Issued { certificate: given.certificate, key };
-    files.save_member(&issued, &given.peer_ca).map_err(|error| of_files(&error))?;
+    if !key.matches(&given.certificate) {
+        let message = "the certificate that this host was given is for another key: join again";
+        return Err(Failure::new(ErrorReason::Internal, message));
+    }
+    files.save_member(&given.certificate, &given.peer_ca).map_err(|error| of_files(&error))?;
     files.check_distinct().map_err(|error| of_files(&error))
 }
 

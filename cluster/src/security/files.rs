@@ -1,5 +1,8 @@
 //! The directory with keys and certificates, `<state>/tls`. Private keys are readable by their owner
 //! only, and refused when they are not; every file is replaced as a whole or not at all.
+//!
+//! A key is written once, before its first certificate, and a renewal replaces only the certificate. So no
+//! crash can leave a pair that does not match. Callers serialise their writes.
 
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
@@ -9,7 +12,7 @@ use std::path::{Path, PathBuf};
 use rustls_pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
-use super::pki::{self, Authority, Issued, PkiError, PrivateKey, Root};
+use super::pki::{self, Authority, PkiError, PrivateKey, Root};
 
 /// The largest file that is read, in octets.
 const SIZE_LIMIT: u64 = 256 * 1024;
@@ -206,40 +209,48 @@ impl KeyDirectory {
     /// # Errors
     /// It can be neither read nor written.
     pub fn member_key(&self) -> Result<PrivateKey, FileError> {
-        let path = self.member_paths().key;
+        self.key_at(&self.member_paths().key)
+    }
+
+    /// The key of this host as an API server, or a new one. It stays when the certificate is renewed.
+    ///
+    /// # Errors
+    /// It can be neither read nor written.
+    pub fn server_key(&self) -> Result<PrivateKey, FileError> {
+        self.key_at(&self.server_paths().key)
+    }
+
+    fn key_at(&self, path: &Path) -> Result<PrivateKey, FileError> {
         if path.exists() {
-            return read_key(&path);
+            return read_key(path);
         }
-        let key = PrivateKey::generate().map_err(FileError::content(&path))?;
-        self.save_secret(&path, &key.pem())?;
+        let key = PrivateKey::generate().map_err(FileError::content(path))?;
+        self.save_secret(path, &key.pem())?;
         Ok(key)
     }
 
-    /// Keeps the certificate of this host as a member, with that of its authority, which hosts that join
+    /// Keeps the certificate for [`Self::member_key`], with that of its authority, which hosts that join
     /// need to see.
     ///
     /// # Errors
     /// A file cannot be written.
     pub fn save_member(
         &self,
-        issued: &Issued,
+        certificate: &CertificateDer<'_>,
         authority: &CertificateDer<'_>,
     ) -> Result<(), FileError> {
         let paths = self.member_paths();
         self.save_authority_certificate(Root::Peer, authority)?;
-        self.save_secret(&paths.key, &issued.key.pem())?;
-        let chain = pki::certificate_pem(&issued.certificate) + &pki::certificate_pem(authority);
+        let chain = pki::certificate_pem(certificate) + &pki::certificate_pem(authority);
         self.save_public(&paths.certificate, &chain)
     }
 
-    /// Keeps the certificate of this host as an API server.
+    /// Keeps the certificate for [`Self::server_key`].
     ///
     /// # Errors
     /// A file cannot be written.
-    pub fn save_server(&self, issued: &Issued) -> Result<(), FileError> {
-        let paths = self.server_paths();
-        self.save_secret(&paths.key, &issued.key.pem())?;
-        self.save_public(&paths.certificate, &pki::certificate_pem(&issued.certificate))
+    pub fn save_server(&self, certificate: &CertificateDer<'_>) -> Result<(), FileError> {
+        self.save_public(&self.server_paths().certificate, &pki::certificate_pem(certificate))
     }
 
     /// The certificate of this host as a member; `None`: there is none.

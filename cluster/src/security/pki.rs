@@ -146,6 +146,15 @@ impl PrivateKey {
         KeyPair::try_from(self.pkcs8()).map_err(|error| PkiError::BadKey(error.to_string()))
     }
 
+    /// Whether `certificate` is one for this key.
+    pub fn matches(&self, certificate: &[u8]) -> bool {
+        let Ok((_, parsed)) = x509_parser::parse_x509_certificate(certificate) else {
+            return false;
+        };
+        let public = parsed.public_key().subject_public_key.data.as_ref();
+        self.pair().is_ok_and(|pair| pair.public_key_raw() == public)
+    }
+
     /// A signing request for this key, DER. It asks for no name: those who sign decide.
     ///
     /// # Errors
@@ -205,7 +214,7 @@ impl Authority {
         if !parsed.is_ca() {
             return Err(PkiError::NotAnAuthority(root));
         }
-        if parsed.public_key().subject_public_key.data.as_ref() != key.pair()?.public_key_raw() {
+        if !key.matches(&certificate) {
             return Err(PkiError::OtherKey(root));
         }
         Ok(Self { root, certificate, key })
@@ -267,26 +276,34 @@ impl Authority {
         let mut params = self.params(&identity.name, lifetime, now)?;
         params.subject_alt_names = vec![uri(identity)?];
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ClientAuth];
-        self.issue(&params)
+        let key = PrivateKey::generate()?;
+        Ok(Issued { certificate: self.certify(&params, &key)?, key })
     }
 
-    /// A certificate for the API server of a host, with a new key. `hosts`: its names and addresses.
+    /// A certificate for the API server of a host, for `key`. `hosts`: its names and addresses.
     ///
     /// # Errors
     /// One of `hosts` is neither, or there is none.
-    pub fn issue_server(&self, hosts: &[String], now: WallTime) -> Result<Issued, PkiError> {
+    pub fn issue_server(
+        &self,
+        key: &PrivateKey,
+        hosts: &[String],
+        now: WallTime,
+    ) -> Result<CertificateDer<'static>, PkiError> {
         self.demand(Root::Client, "servers")?;
         let first = hosts.first().ok_or(PkiError::NoHost)?;
         let mut params = self.params(first, LIFETIME, now)?;
         params.subject_alt_names = hosts.iter().map(|host| name(host)).collect::<Result<_, _>>()?;
         params.extended_key_usages = vec![ExtendedKeyUsagePurpose::ServerAuth];
-        self.issue(&params)
+        self.certify(&params, key)
     }
 
-    fn issue(&self, params: &CertificateParams) -> Result<Issued, PkiError> {
-        let key = PrivateKey::generate()?;
-        let certificate = params.signed_by(&key.pair()?, &self.issuer()?)?.der().clone();
-        Ok(Issued { certificate, key })
+    fn certify(
+        &self,
+        params: &CertificateParams,
+        key: &PrivateKey,
+    ) -> Result<CertificateDer<'static>, PkiError> {
+        Ok(params.signed_by(&key.pair()?, &self.issuer()?)?.der().clone())
     }
 
     fn demand(&self, root: Root, whom: &'static str) -> Result<(), PkiError> {

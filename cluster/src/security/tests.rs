@@ -79,7 +79,7 @@ impl Site {
         let key = keys.member_key().unwrap();
         let request = key.signing_request().unwrap();
         let certificate = self.peer.issue_member(&request, self.identity(node), at).unwrap();
-        keys.save_member(&Issued { certificate, key }, self.peer.certificate()).unwrap();
+        keys.save_member(&certificate, self.peer.certificate()).unwrap();
         keys.save_authority_certificate(Root::Client, self.client.certificate()).unwrap();
         keys
     }
@@ -93,7 +93,8 @@ impl Site {
         let keys = self.keys(node);
         keys.save_authority_certificate(Root::Client, self.client.certificate()).unwrap();
         let hosts = ["localhost".to_owned(), "127.0.0.1".to_owned()];
-        keys.save_server(&self.client.issue_server(&hosts, now()).unwrap()).unwrap();
+        let key = keys.server_key().unwrap();
+        keys.save_server(&self.client.issue_server(&key, &hosts, now()).unwrap()).unwrap();
         Material::load(keys.server_paths()).unwrap()
     }
 

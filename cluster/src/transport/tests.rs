@@ -18,7 +18,7 @@ use super::server::{PeerService, Serving, serve};
 use super::{CallError, Callee, Handler, Lane, MESSAGE_OCTETS, Transport};
 use crate::security::files::KeyDirectory;
 use crate::security::identity::MemberIdentity;
-use crate::security::pki::{Authority, Issued, PrivateKey, Root};
+use crate::security::pki::{Authority, Root};
 use crate::security::reload::Material;
 use crate::security::tls;
 
@@ -42,11 +42,11 @@ impl Handler for Echo {
 
 fn material(directory: &Path, authority: &Authority, node: u64) -> Arc<Material> {
     let keys = KeyDirectory::new(directory.join(node.to_string()));
-    let key = PrivateKey::generate().unwrap();
+    let key = keys.member_key().unwrap();
     let identity = MemberIdentity { cluster: CLUSTER, node: NodeId(node) };
     let request = key.signing_request().unwrap();
     let certificate = authority.issue_member(&request, identity, now()).unwrap();
-    keys.save_member(&Issued { certificate, key }, authority.certificate()).unwrap();
+    keys.save_member(&certificate, authority.certificate()).unwrap();
     Material::load(keys.member_paths()).unwrap()
 }
 

@@ -1,5 +1,8 @@
 //! Keys and certificates of hosts: whose they are, until when, and when they are void.
 
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Barrier;
+
 use proto::cluster::{self, peer_error, peer_request, peer_response};
 use proto::v1::ErrorReason;
 use rustls_pki_types::CertificateDer;
@@ -9,8 +12,11 @@ use crate::host::renew;
 use crate::host::trust::Trust;
 use crate::security::files::KeyDirectory;
 use crate::security::identity::{MemberIdentity, key_digest};
-use crate::security::pki::{Issued, PrivateKey, Root};
+use crate::security::pki::{PrivateKey, Root};
+use crate::security::reload::Material;
 use crate::transport::{Callee, Lane};
+
+const API: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// More than two thirds of the life of a certificate.
 const MOST_OF_ITS_LIFE: Duration = Duration::from_secs(250 * 24 * 60 * 60);
@@ -66,14 +72,13 @@ async fn a_certificate_is_good_only_for_a_member_with_that_key() {
 
     // Of the right authority and for the right number, and for a key that nobody was admitted with.
     let authority = files(&a).load_authority(Root::Peer).unwrap().unwrap();
-    let key = PrivateKey::generate().unwrap();
-    let request = key.signing_request().unwrap();
-    let certificate = authority.issue_member(&request, identity, a.clock.now()).unwrap();
     let stolen = tempfile::tempdir().unwrap();
     let forged = KeyDirectory::new(stolen.path());
+    let request = forged.member_key().unwrap().signing_request().unwrap();
+    let certificate = authority.issue_member(&request, identity, a.clock.now()).unwrap();
     let client_ca = files(&a).load_authority_certificate(Root::Client).unwrap().unwrap();
     forged.save_authority_certificate(Root::Client, &client_ca).unwrap();
-    forged.save_member(&Issued { certificate, key }, authority.certificate()).unwrap();
+    forged.save_member(&certificate, authority.certificate()).unwrap();
     let other_key = said(stolen.path(), identity, &a).await;
     assert!(is_refused(other_key.as_ref()), "{other_key:?}");
 
@@ -85,15 +90,14 @@ async fn a_certificate_is_good_only_for_a_member_with_that_key() {
 #[tokio::test(flavor = "multi_thread")]
 async fn a_host_with_the_keys_of_the_authorities_renews_its_certificates() {
     let mut a = founder().await;
-    let address = "127.0.0.1:0".parse().unwrap();
-    a.it().api_tls(address).unwrap();
+    a.it().api_tls(API).unwrap();
     let server = files(&a).server_paths().certificate;
     let (member, api) = (certificate(&a), std::fs::read(&server).unwrap());
 
     a.it().stop().await;
     a.restart().await;
     a.settled().await;
-    a.it().api_tls(address).unwrap();
+    a.it().api_tls(API).unwrap();
     assert_eq!(certificate(&a), member, "it was not due");
     assert_eq!(std::fs::read(&server).unwrap(), api);
 
@@ -101,7 +105,7 @@ async fn a_host_with_the_keys_of_the_authorities_renews_its_certificates() {
     a.it().stop().await;
     a.restart().await;
     until("a renewed certificate", || certificate(&a) != member).await;
-    a.it().api_tls(address).unwrap();
+    a.it().api_tls(API).unwrap();
     assert_ne!(std::fs::read(&server).unwrap(), api);
     assert_eq!(key_digest(&certificate(&a)), key_digest(&member), "the key stays");
 }
@@ -130,16 +134,92 @@ async fn a_host_without_them_has_its_certificate_renewed_and_no_other() {
 #[tokio::test(flavor = "multi_thread")]
 async fn the_certificate_of_the_operator_is_left_alone() {
     let a = founder().await;
-    let address = "127.0.0.1:0".parse().unwrap();
     let other = founder().await;
-    other.it().api_tls(address).unwrap();
+    other.it().api_tls(API).unwrap();
     let (theirs, ours) = (files(&other).server_paths(), files(&a).server_paths());
     std::fs::copy(&theirs.certificate, &ours.certificate).unwrap();
     std::fs::copy(&theirs.key, &ours.key).unwrap();
     let before = std::fs::read(&ours.certificate).unwrap();
 
     a.clock.advance(MOST_OF_ITS_LIFE);
-    a.it().api_tls(address).unwrap();
+    a.it().api_tls(API).unwrap();
 
     assert_eq!(std::fs::read(&ours.certificate).unwrap(), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn callers_that_race_for_the_server_certificate_all_get_a_matching_pair() {
+    const CALLERS: usize = 4;
+    let a = founder().await;
+    let (paths, start) = (files(&a).server_paths(), Barrier::new(CALLERS));
+    for round in 0..20 {
+        std::thread::scope(|scope| {
+            for _ in 0..CALLERS {
+                scope.spawn(|| {
+                    start.wait();
+                    a.it().api_tls(API).unwrap_or_else(|error| panic!("round {round}: {error}"));
+                });
+            }
+        });
+
+        Material::load(paths.clone()).unwrap();
+        std::fs::remove_file(&paths.certificate).unwrap();
+        std::fs::remove_file(&paths.key).unwrap();
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn racing_inits_make_one_set_of_keys() {
+    let a = Host::new("gw-a").await;
+    a.settled().await;
+
+    let inits = futures_util::future::join_all((0..8).map(|_| a.it().init())).await;
+
+    assert!(inits.iter().all(Result::is_ok), "{inits:?}");
+    for root in [Root::Peer, Root::Client] {
+        assert!(files(&a).load_authority(root).unwrap().is_some());
+    }
+    member(&a, v1::MemberRole::Host, "gw-b").await;
+}
+
+/// Puts a key in place that belongs to no certificate, as an interrupted write leaves it.
+fn replace_key(path: &Path) {
+    std::fs::write(path, PrivateKey::generate().unwrap().pem()).unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broken_server_pair_of_our_own_is_repaired() {
+    let a = founder().await;
+    a.it().api_tls(API).unwrap();
+    let paths = files(&a).server_paths();
+    let damages: [&dyn Fn(); 3] =
+        [&|| replace_key(&paths.key), &|| std::fs::remove_file(&paths.key).unwrap(), &|| {
+            std::fs::remove_file(&paths.certificate).unwrap();
+        }];
+    for damage in damages {
+        damage();
+        let key = std::fs::read(&paths.key).ok();
+
+        a.it().api_tls(API).unwrap();
+
+        Material::load(paths.clone()).unwrap();
+        assert!(key.is_none_or(|key| key == std::fs::read(&paths.key).unwrap()), "the key stays");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_broken_server_pair_of_the_operator_is_reported_and_left_alone() {
+    let (a, other) = (founder().await, founder().await);
+    other.it().api_tls(API).unwrap();
+    let (theirs, ours) = (files(&other).server_paths(), files(&a).server_paths());
+    std::fs::copy(&theirs.certificate, &ours.certificate).unwrap();
+    std::fs::copy(&theirs.key, &ours.key).unwrap();
+    replace_key(&ours.key);
+    let contents = || [&ours.certificate, &ours.key].map(|path| std::fs::read(path).unwrap());
+    let before = contents();
+
+    let refused = a.it().api_tls(API).unwrap_err();
+
+    assert!(refused.message.contains("cannot be used together"), "{refused}");
+    assert_eq!(contents(), before);
 }

@@ -71,8 +71,7 @@ async fn showing_the_pinned_authority_is_not_enough_to_be_of_it() {
     // The thief shows the true authority's certificate after one that it did not issue.
     let keys = thief.admit(1, now());
     let own = keys.load_member_certificate().unwrap().unwrap();
-    let key = keys.member_key().unwrap();
-    keys.save_member(&Issued { certificate: own, key }, site.peer.certificate()).unwrap();
+    keys.save_member(&own, site.peer.certificate()).unwrap();
     let material = Material::load(keys.member_paths()).unwrap();
     let mut server = Server::listen(Kind::Peers, &material).await;
     let joiner = tls::joiner(pki::fingerprint(site.peer.certificate())).unwrap();
@@ -172,7 +171,9 @@ async fn a_certificate_of_a_client_is_refused_by_members() {
 async fn the_certificate_of_an_api_server_is_not_one_of_a_client() {
     let site = Site::new(CLUSTER);
     let mut server = Server::listen(Kind::Api, &site.api(1)).await;
-    let issued = site.client.issue_server(&["localhost".into()], now()).unwrap();
+    let key = PrivateKey::generate().unwrap();
+    let certificate = site.client.issue_server(&key, &["localhost".into()], now()).unwrap();
+    let issued = Issued { certificate, key };
 
     let why = refusal(server.meet(site.connector(Some(&issued)), host_name()).await.0);
 
@@ -185,7 +186,9 @@ async fn a_client_cannot_pose_as_an_api_server() {
     let client = site.client_of("localhost", ApiRole::Admin, now());
     let keys = site.keys(1);
     keys.save_authority_certificate(Root::Client, site.client.certificate()).unwrap();
-    keys.save_server(&client).unwrap();
+    keys.server_key().unwrap();
+    fs::write(keys.server_paths().key, client.key.pem()).unwrap();
+    keys.save_server(&client.certificate).unwrap();
     let material = Material::load(keys.server_paths()).unwrap();
     let mut server = Server::listen(Kind::Api, &material).await;
 

@@ -59,7 +59,8 @@ fn neither_authority_issues_for_the_other() {
 
     let member = site.client.issue_member(&request, site.identity(1), now());
     let client = site.peer.issue_client(&client, YEAR, now());
-    let server = site.peer.issue_server(&["localhost".into()], now());
+    let server =
+        site.peer.issue_server(&PrivateKey::generate().unwrap(), &["localhost".into()], now());
 
     assert!(matches!(member, Err(PkiError::WrongRoot(Root::Client, _))));
     assert!(matches!(client, Err(PkiError::WrongRoot(Root::Peer, _))));
@@ -72,7 +73,10 @@ fn certificates_of_one_kind_name_nobody_of_another() {
     let keys = site.admit(1, now());
     let member = keys.load_member_certificate().unwrap().unwrap();
     let client = site.client_of("a", ApiRole::Admin, now()).certificate;
-    let server = site.client.issue_server(&["localhost".into()], now()).unwrap().certificate;
+    let server = site
+        .client
+        .issue_server(&PrivateKey::generate().unwrap(), &["localhost".into()], now())
+        .unwrap();
     let authority = site.peer.certificate();
 
     assert!(matches!(ClientIdentity::from_certificate(&member), Err(BadIdentity::ExtraName(_))));
@@ -92,7 +96,8 @@ fn a_client_cannot_have_a_name_that_can_be_mistaken() {
 
         assert!(matches!(refused, Err(PkiError::Identity(BadIdentity::BadName(_)))), "{name}");
     }
-    let refused = site.client.issue_server(&["not a host".into()], now());
+    let refused =
+        site.client.issue_server(&PrivateKey::generate().unwrap(), &["not a host".into()], now());
     assert!(matches!(refused, Err(PkiError::BadHost(_))));
 }
 
