@@ -31,6 +31,7 @@ fn check(mood: Mood, name: &str, arguments: &[&str], code: i32) {
 pub(crate) fn compare(file: &str, actual: &str) {
     let path = format!("{}/tests/it/golden/{file}", env!("CARGO_MANIFEST_DIR"));
     let expected = Data::read_from(path.as_ref(), Some(snapbox::data::DataFormat::Text));
+    let actual = actual.replace(env!("CARGO_PKG_VERSION"), "RELEASE");
     assert_data_eq!(Data::text(actual), expected.raw());
 }
 

@@ -1,5 +1,5 @@
 client:
-  version: "0.1.0"
+  version: RELEASE
   api: sluice.v1
 daemon:
   version: "0.1.0"
