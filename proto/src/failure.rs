@@ -81,6 +81,7 @@ impl ErrorReason {
             | Self::NotAVoter
             | Self::NotInitialised
             | Self::NoPeerAddress
+            | Self::UpgradeRequired
             | Self::NoOtherWay => Code::FailedPrecondition,
             Self::StorageFull | Self::Overloaded => Code::ResourceExhausted,
             Self::RevisionCompacted => Code::OutOfRange,

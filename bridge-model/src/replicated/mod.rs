@@ -20,6 +20,7 @@ mod object;
 mod requests;
 mod site;
 mod tokens;
+mod version;
 mod waiting;
 
 use std::collections::BTreeMap;
@@ -35,6 +36,7 @@ pub use members::{ClusterId, Member, MemberRole, Members, NodeId};
 pub use object::Object;
 pub use requests::{Outcome, Remembered, Requests};
 pub use tokens::{ApiRole, BadToken, Purpose, Token, TokenDigest, Tokens};
+pub use version::LogVersion;
 pub use waiting::Waiting;
 
 use crate::right::{Epoch, Rights, Term};
@@ -95,6 +97,9 @@ pub struct Replicated {
     pub drained: BTreeMap<NodeId, Drain>,
     /// The newest failure on purpose.
     pub drill: Option<Drill>,
+    /// The newest version of any command in the log, even a refused one. It never goes down, and every
+    /// member supports it.
+    pub log_version: LogVersion,
 }
 
 impl Replicated {
@@ -104,6 +109,7 @@ impl Replicated {
     /// While a change is on trial, the site changes only by [`Action::Revert`] and [`Action::Rollback`], which end the trial.
     pub fn apply(&mut self, index: u64, command: &Command) -> Answer {
         self.clock = self.clock.max(command.at);
+        self.log_version = self.log_version.max(command.action.log_version());
         self.decide(index, command).unwrap_or_else(Answer::Refused)
     }
 

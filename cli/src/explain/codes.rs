@@ -113,6 +113,10 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "This host has a site, which that of the cluster would replace.",
             "Save it with `sluice export`, then join with `--discard-site`.",
         ),
+        ErrorReason::UpgradeRequired => (
+            "The change uses a feature that a member's release lacks, or a member is down and cannot be asked.",
+            "Upgrade, start or remove the members that the message names. See docs/ops/upgrade.md.",
+        ),
         ErrorReason::NoOtherWay => (
             "No other host could forward some VLAN in the place of this one.",
             "Do what the message says. `sluice drain NAME --force` accepts that these VLANs stop.",

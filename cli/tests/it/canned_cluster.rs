@@ -16,6 +16,7 @@ fn member(name: &str, id: &str, role: MemberRole) -> ClusterMember {
         last_heard: Some(Duration { seconds: 0, nanos: 400_000_000 }),
         programmed_revision: Some(57),
         version: "0.1.0".to_owned(),
+        supported_log_version: 2,
         announced_macs: 1204,
         reachable: true,
         forwarded_vlans: Some(0),
@@ -49,6 +50,7 @@ pub(crate) fn sound() -> Cluster {
         health: cluster::Health::Ok.into(),
         initialised: true,
         tolerated_failures: 1,
+        log_version: 1,
         ..Cluster::default()
     }
 }

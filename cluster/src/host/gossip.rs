@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::replicated::{Member, MemberRole, NodeId};
+use bridge_model::replicated::{LogVersion, Member, MemberRole, NodeId};
 use bridge_model::right::Epoch;
 use bridge_model::types::Revision;
 use proto::cluster::{self, peer_error, peer_request, peer_response};
@@ -235,6 +235,7 @@ fn to_wire(report: Report) -> cluster::Report {
     let (refused, refusal) = report.refused.unwrap_or_default();
     cluster::Report {
         version: report.version,
+        log_version: report.log_version.get(),
         programmed: report.programmed.0,
         refused: refused.0,
         refusal,
@@ -261,6 +262,7 @@ fn from_wire(report: cluster::Report) -> Report {
     };
     Report {
         version: report.version,
+        log_version: LogVersion::from_wire(report.log_version),
         programmed: Revision(report.programmed),
         refused,
         applied: report.applied,
@@ -278,6 +280,7 @@ mod tests {
     fn a_report_survives_the_journey() {
         let report = Report {
             version: "1.2".into(),
+            log_version: LogVersion::V2,
             programmed: Revision(7),
             refused: Some((Revision(8), "no such interface".into())),
             applied: 9,

@@ -41,7 +41,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{
-    Action, Author, ClusterId, MemberRole, NodeId, Replicated, RequestId,
+    Action, Author, ClusterId, LogVersion, MemberRole, NodeId, Replicated, RequestId,
 };
 use bridge_model::right::{Epoch, PulseKey};
 use bridge_model::topology::Topology;
@@ -97,6 +97,8 @@ impl std::fmt::Debug for Options {
 pub struct Report {
     /// Its version.
     pub version: String,
+    /// The newest log version that it supports. The cluster fills this in.
+    pub log_version: LogVersion,
     /// The revision that all its workers run.
     pub programmed: Revision,
     /// The newest revision that it could not compile, and why.
@@ -274,6 +276,12 @@ impl Cluster {
     /// What this host says of itself.
     pub fn own_report(&self) -> Report {
         self.shared.own_report()
+    }
+
+    /// The newest log version that every member is known to support. Unlike
+    /// [`Replicated::log_version`] it rises without a command, and falls when a member goes silent.
+    pub fn common_log_version(&self) -> LogVersion {
+        self.shared.common_log_version()
     }
 
     /// Changes each time a report came in.

@@ -108,6 +108,9 @@ impl PeerHandler {
             Some(Asked::Elect(request)) => self.elect(from, request).await,
             Some(Asked::Hash(request)) => self.hash(request).await,
             Some(Asked::Admin(request)) => self.admin(from, request).await,
+            Some(Asked::Version(_)) => {
+                Ok(Said::Version(cluster::VersionResponse { log_version: replicated::VERSION }))
+            }
             Some(Asked::Gossip(_)) | None => {
                 Err(error(Reason::Malformed, "the node does not answer this"))
             }

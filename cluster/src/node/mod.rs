@@ -24,6 +24,7 @@ mod tests;
 mod transfer;
 mod trials;
 mod validate;
+mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;

@@ -88,6 +88,10 @@ impl Shared {
             return Attempt::Answered(Err(self.disk_full(&shortage)));
         }
         command.at = command.at.max((self.wall)());
+        let _version_change = match self.check_log_version(&command, deadline).await {
+            Ok(guard) => guard,
+            Err(attempt) => return attempt,
+        };
         let written = self.raft.client_write(Payload(Arc::new(command)));
         match tokio::time::timeout_at(deadline, written).await {
             Ok(Ok(response)) => match response.data {
@@ -147,6 +151,16 @@ impl Shared {
                         Attempt::Lost
                     }
                     None => Attempt::Lost,
+                }
+            }
+            // A leader of an older release cannot read the command, so it cannot say why either.
+            Err(LinkError::Peer { error, .. })
+                if error.reason() == peer_error::Reason::Malformed
+                    && command.action.log_version() > self.state().log_version =>
+            {
+                match self.survey(command.action.log_version()).await {
+                    Ok(()) => Attempt::NotTaken,
+                    Err(failure) => Attempt::Answered(Err(failure)),
                 }
             }
             Err(LinkError::Peer { error, .. })

@@ -57,6 +57,8 @@ pub(super) struct Shared {
     pub(super) handing_over: AtomicBool,
     /// One transfer at a time.
     pub(super) transfers: tokio::sync::Mutex<()>,
+    /// Held while a member is admitted or the log version is raised: each depends on the other.
+    pub(super) version_change: tokio::sync::Mutex<()>,
     /// One digest of the state at a time.
     pub(super) hashing: Arc<tokio::sync::Mutex<()>>,
     /// The membership should be looked at.

@@ -106,6 +106,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         started,
         handing_over: AtomicBool::new(false),
         transfers: tokio::sync::Mutex::new(()),
+        version_change: tokio::sync::Mutex::new(()),
         hashing: Arc::default(),
         reconcile: Notify::new(),
         stopping: watch::Sender::new(false),

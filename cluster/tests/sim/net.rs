@@ -147,6 +147,7 @@ fn kind(request: &PeerRequest) -> &'static str {
         Some(Message::Hash(_)) => "hash",
         Some(Message::Admin(_)) => "admin",
         Some(Message::Gossip(_)) => "gossip",
+        Some(Message::Version(_)) => "version",
         None => "nothing",
     }
 }

@@ -15,7 +15,7 @@ use crate::field::{bad, optional_name};
 impl From<&Command> for cluster::Command {
     fn from(command: &Command) -> Self {
         Self {
-            version: super::VERSION,
+            version: command.action.log_version().get(),
             at_ms: ms(command.at),
             author: Some((&command.author).into()),
             request: command.request.as_ref().map(Into::into),

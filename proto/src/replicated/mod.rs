@@ -29,14 +29,14 @@ pub use members::{api_role, api_role_number, member, member_role, member_role_nu
 pub use record::{author, record, revision_record, timestamp};
 pub use state::{site, state};
 
-use bridge_model::replicated::{Command, Replicated, WallTime};
+use bridge_model::replicated::{Command, LogVersion, Replicated, WallTime};
 
 use crate::cluster;
 use crate::failure::BadField;
 use crate::field::bad;
 
-/// The version of the log's language that this program writes, and the newest that it reads.
-pub const VERSION: u32 = 1;
+/// The newest log version that this program reads. It writes the oldest that can express the content.
+pub const VERSION: u32 = LogVersion::NEWEST.get();
 
 /// Octets or a message that mean nothing here.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]

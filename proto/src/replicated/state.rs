@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bridge_model::replicated::{
-    ClusterId, Drain, Drill, History, Members, NodeId, Object, Outcome, Remembered, Replicated,
-    Requests, Stamp, Tokens, Trial, WallTime,
+    ClusterId, Drain, Drill, History, LogVersion, Members, NodeId, Object, Outcome, Remembered,
+    Replicated, Requests, Stamp, Tokens, Trial, WallTime,
 };
 use bridge_model::topology::{ObjectRef, Topology};
 use bridge_model::types::Revision;
@@ -54,7 +54,7 @@ impl From<&Replicated> for cluster::State {
             deadline_ms: ms(trial.deadline),
         };
         Self {
-            version: super::VERSION,
+            version: state.log_version.get(),
             cluster_id: state.cluster.0.to_vec().into(),
             revision: state.revision.0,
             clock_ms: ms(state.clock),
@@ -161,6 +161,7 @@ pub fn state(path: &str, message: &cluster::State) -> Read<Replicated> {
             None => None,
             Some(wire) => Some(drill(&at("drill"), wire, message.drill_index)?),
         },
+        log_version: LogVersion::from_wire(message.version),
     })
 }
 

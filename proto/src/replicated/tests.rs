@@ -117,14 +117,17 @@ fn an_action_of_a_newer_version_is_never_skipped() {
     // Field 99, an empty message.
     octets.extend([0x9a, 0x06, 0x00]);
     let error = decode_command(&octets).unwrap_err();
-    assert_eq!(error, DecodeError::Newer { field: "command.action".into(), version: VERSION });
+    assert_eq!(
+        error,
+        DecodeError::Newer { field: "command.action".into(), version: begin().version }
+    );
 
     let edits = vec![cluster::change::Edit { edit: None }];
     let change = cluster::Change { edits, ..Default::default() };
     let action = Some(cluster::command::Action::Change(change));
     let error = command("command", &cluster::Command { action, ..begin() }).unwrap_err();
     let field = "command.change.edits[0]".to_owned();
-    assert_eq!(error, DecodeError::Newer { field, version: VERSION });
+    assert_eq!(error, DecodeError::Newer { field, version: begin().version });
 }
 
 #[test]

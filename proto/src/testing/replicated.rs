@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bridge_model::replicated::{
     Action, Answer, ApiRole, Author, Cause, Change, Changed, ClusterId, Command, Drain, Drill,
-    Edit, Etag, Guards, History, Member, MemberRole, Members, NodeId, ObjectChange, Outcome,
-    Presence, Purpose, Record, Remembered, Replicated, RequestId, Requests, Stamp, Token,
+    Edit, Etag, Guards, History, LogVersion, Member, MemberRole, Members, NodeId, ObjectChange,
+    Outcome, Presence, Purpose, Record, Remembered, Replicated, RequestId, Requests, Stamp, Token,
     TokenDigest, Tokens, Trial, WallTime,
 };
 use bridge_model::right::{Epoch, GuardSet, Incarnation, Line, Rights, Table, Term};
@@ -229,10 +229,11 @@ pub(crate) fn state() -> BoxedStrategy<Replicated> {
     let drill = (id(), option::of(name()), any::<u64>())
         .prop_map(|(member, gateway, index)| Drill { member, gateway, index });
     let aside = (btree_map(id(), drain, 0..3), option::of(drill));
-    let rest = (trial, confirmed, option::of(rights()), aside);
+    let log_version = (1..=LogVersion::NEWEST.get()).prop_map(LogVersion::from_wire);
+    let rest = (trial, confirmed, option::of(rights()), aside, log_version);
     (cluster, site, time(), vec(remembered(), 0..3), rest)
         .prop_map(|((cluster, members, expelled, tokens), site, clock, requests, rest)| {
-            let (trial, confirmed, rights, (drained, drill)) = rest;
+            let (trial, confirmed, rights, (drained, drill), log_version) = rest;
             let (topology, created, changed, history, forgotten) = site;
             let stamp = Stamp { created, changed };
             let stamps = topology.objects().map(|object| (object, stamp)).collect();
@@ -251,6 +252,7 @@ pub(crate) fn state() -> BoxedStrategy<Replicated> {
                 rights: rights.map(Arc::new),
                 drained,
                 drill,
+                log_version,
             }
         })
         .boxed()

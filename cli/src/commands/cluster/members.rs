@@ -56,7 +56,26 @@ fn text(cluster: &Cluster, colour: Colour, wide: bool) -> String {
     }
     text.push('\n');
     text.push_str(&table(cluster, wide).text());
+    _ = writeln!(text, "\n{}", log_version(cluster));
     text
+}
+
+/// The log version in use, and the newer one that some or all members support.
+fn log_version(cluster: &Cluster) -> String {
+    // Release 0.1.0 sends none.
+    let in_use = cluster.log_version.max(1);
+    let supported = cluster.members.iter().map(|member| member.supported_log_version);
+    let Some(newest) = supported.max().filter(|newest| *newest > in_use) else {
+        return format!("log version {in_use} in use");
+    };
+    let lacks =
+        |member: &&ClusterMember| member.supported_log_version < newest || !member.reachable;
+    let waiting: Vec<_> = cluster.members.iter().filter(lacks).map(|m| m.name.as_str()).collect();
+    if waiting.is_empty() {
+        format!("log version {in_use} in use; {newest} starts with the first change that needs it")
+    } else {
+        format!("log version {in_use} in use; {newest} waits for {}", waiting.join(", "))
+    }
 }
 
 /// Who votes, who of them answers, and what that can bear.
@@ -77,8 +96,9 @@ fn table(cluster: &Cluster, wide: bool) -> Table {
     let mut headings =
         vec!["MEMBER", "ROLE", "VOTES", "LEADS", "REACHED", "PROGRAMMED", "LAST HEARD", "VLANS"];
     if wide {
-        headings.extend(["ADDRESS", "ID", "LOG", "MACS", "VERSION"]);
+        headings.extend(["ADDRESS", "ID", "LOG", "MACS"]);
     }
+    headings.push("VERSION");
     let mut table = Table::new(&headings).right(&[5, 6, 10, 11]);
     for member in &cluster.members {
         table.row(cells(member, &cluster.member, wide));
@@ -104,9 +124,9 @@ fn cells(member: &ClusterMember, here: &str, wide: bool) -> Vec<String> {
             member.id.clone(),
             member.matched_index.map_or_else(String::new, |index| index.to_string()),
             member.announced_macs.to_string(),
-            member.version.clone(),
         ]);
     }
+    cells.push(member.version.clone());
     cells
 }
 

@@ -16,6 +16,7 @@ members:
   version: "0.1.0"
   announcedMacs: "0"
   reachable: true
+  supportedLogVersion: 2
   forwardedVlans: 3
   takeovers: []
 - name: gw-b
@@ -29,6 +30,7 @@ members:
   version: "0.1.0"
   announcedMacs: "1204"
   reachable: false
+  supportedLogVersion: 2
   forwardedVlans: 0
   takeovers: []
 - name: w1
@@ -41,6 +43,7 @@ members:
   version: "0.1.0"
   announcedMacs: "0"
   reachable: false
+  supportedLogVersion: 2
   takeovers: []
 health: HEALTH_UNAVAILABLE
 notes:
@@ -48,3 +51,4 @@ notes:
 leaderless: 41s
 initialised: true
 toleratedFailures: 0
+logVersion: 1

@@ -17,6 +17,7 @@ members:
   version: "0.1.0"
   announcedMacs: "0"
   reachable: true
+  supportedLogVersion: 2
   forwardedVlans: 3
   takeovers: []
 - name: gw-b
@@ -31,6 +32,7 @@ members:
   version: "0.1.0"
   announcedMacs: "1204"
   reachable: true
+  supportedLogVersion: 2
   forwardedVlans: 0
   takeovers: []
 - name: w1
@@ -44,8 +46,10 @@ members:
   version: "0.1.0"
   announcedMacs: "0"
   reachable: true
+  supportedLogVersion: 2
   takeovers: []
 health: HEALTH_OK
 notes: []
 initialised: true
 toleratedFailures: 1
+logVersion: 1

@@ -38,6 +38,7 @@ pub(super) fn cluster(backend: &dyn Backend, applied: Revision) -> v1::Cluster {
         leaderless: status.leaderless.map(wire::duration),
         initialised: state.cluster != ClusterId::default() && view.is_initialised(),
         tolerated_failures: u32::try_from(votes.to_spare()).unwrap_or(u32::MAX),
+        log_version: state.log_version.get(),
     }
 }
 
@@ -135,6 +136,7 @@ impl View<'_> {
             last_heard: last_heard.filter(|_| !is_self).map(wire::duration),
             programmed_revision: programmed.filter(|_| member.role != MemberRole::Witness),
             version: if is_self { self.backend.options().version.clone() } else { version },
+            supported_log_version: report.as_ref().map_or(0, |report| report.log_version.get()),
             announced_macs: self.backend.announced(member.id),
             reachable,
             drain: self.state.drained.get(&member.id).map(redundancy::to_wire),

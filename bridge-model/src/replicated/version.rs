@@ -1,0 +1,146 @@
+//! Log versions: which release can apply a command.
+//!
+//! Protobuf readers skip fields they do not know, so an older member would apply part of a newer
+//! command and diverge without noticing. Every command is therefore stamped with
+//! [`Action::log_version`], and a member refuses stamps newer than its own. **New content in the log
+//! needs a clause in this file.**
+
+use std::fmt;
+
+use super::{Action, Change, Edit, NodeId, Object, Replicated};
+use crate::topology::{Kind, Topology};
+
+/// A version of the log's format and of the rules that apply it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct LogVersion(u32);
+
+impl LogVersion {
+    /// Release 0.1.0.
+    pub const V1: Self = Self(1);
+    /// Release 0.2.0.
+    pub const V2: Self = Self(2);
+    /// The newest version that this build can apply.
+    pub const NEWEST: Self = Self::V2;
+
+    /// The version with this number. Release 0.1.0 announces none, which reads as 0.
+    pub const fn from_wire(number: u32) -> Self {
+        if number == 0 { Self::V1 } else { Self(number) }
+    }
+
+    /// Its number, from 1.
+    pub const fn get(self) -> u32 {
+        self.0
+    }
+}
+
+impl Default for LogVersion {
+    fn default() -> Self {
+        Self::V1
+    }
+}
+
+impl fmt::Display for LogVersion {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        self.0.fmt(f)
+    }
+}
+
+impl Action {
+    /// The oldest log version that can apply it.
+    pub fn log_version(&self) -> LogVersion {
+        match self {
+            Self::Change(change) => of_change(change),
+            Self::Restore(site) => of_site(site),
+            Self::Confirm(_)
+            | Self::Revert { .. }
+            | Self::Rollback { .. }
+            | Self::Found { .. }
+            | Self::Admit { .. }
+            | Self::Amend(_)
+            | Self::Expel(_)
+            | Self::Mint(_)
+            | Self::Revoke(_)
+            | Self::Begin(_)
+            | Self::Grant(_)
+            | Self::Drain { .. }
+            | Self::Undrain(_)
+            | Self::Drill { .. } => LogVersion::V1,
+        }
+    }
+}
+
+fn of_change(change: &Change) -> LogVersion {
+    let edits = change.edits.iter().map(|edit| match edit {
+        Edit::Put(object, _) => of_object(object),
+        Edit::Remove { object, .. } => of_kind(object.kind),
+        Edit::Replace(site) => of_site(site),
+    });
+    let guards = change.guards.etags.iter().map(|(object, _)| of_kind(object.kind));
+    edits.chain(guards).max().unwrap_or_default()
+}
+
+fn of_site(site: &Topology) -> LogVersion {
+    site.all_objects().iter().map(of_object).max().unwrap_or_default()
+}
+
+/// A newer field raises the version only when it is set to something other than its default.
+fn of_object(object: &Object) -> LogVersion {
+    of_kind(object.reference().kind)
+}
+
+const fn of_kind(kind: Kind) -> LogVersion {
+    match kind {
+        Kind::Host
+        | Kind::Bridge
+        | Kind::GatewayBridge
+        | Kind::Lag
+        | Kind::Trunk
+        | Kind::VlanLink
+        | Kind::AccessPort
+        | Kind::StaticMac
+        | Kind::TunnelZone
+        | Kind::Tunnel => LogVersion::V1,
+    }
+}
+
+impl Replicated {
+    /// The newest version that every member is known to support.
+    ///
+    /// `supported` gives what a member has announced, or `None` if it is down. Every member supports
+    /// the version in use, whether it is up or not.
+    pub fn common_log_version(
+        &self,
+        supported: impl Fn(NodeId) -> Option<LogVersion>,
+    ) -> LogVersion {
+        let announced = self.members.iter().map(|member| supported(member.id).unwrap_or_default());
+        announced.min().unwrap_or_default().max(self.log_version)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::{Member, MemberRole, Members, WallTime};
+    use super::*;
+
+    #[test]
+    fn the_common_version_is_that_of_the_oldest_member_and_never_below_the_one_in_use() {
+        let member = |id| Member {
+            id: NodeId(id),
+            name: format!("gw-{id}").parse().unwrap(),
+            role: MemberRole::Host,
+            address: String::new(),
+            key: [0; 32],
+            joined: WallTime(0),
+            incarnation: 0,
+        };
+        let members = Members::new([member(1), member(2)], []);
+        let common = |log_version, second| {
+            let state = Replicated { members: members.clone(), log_version, ..Default::default() };
+            state.common_log_version(|id| if id.0 == 1 { Some(LogVersion::V2) } else { second })
+        };
+        assert_eq!(common(LogVersion::V1, Some(LogVersion::V2)), LogVersion::V2);
+        assert_eq!(common(LogVersion::V1, Some(LogVersion::V1)), LogVersion::V1);
+        assert_eq!(common(LogVersion::V1, None), LogVersion::V1);
+        assert_eq!(common(LogVersion::V2, None), LogVersion::V2);
+    }
+}
