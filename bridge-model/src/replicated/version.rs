@@ -100,6 +100,7 @@ const fn of_kind(kind: Kind) -> LogVersion {
         | Kind::StaticMac
         | Kind::TunnelZone
         | Kind::Tunnel => LogVersion::V1,
+        Kind::Failover => LogVersion::V2,
     }
 }
 
