@@ -4,7 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use super::{
-    BadToken, ClusterId, Member, NodeId, Object, Record, Token, TokenDigest, Trial, WallTime,
+    BadToken, ClusterId, LogVersion, Member, NodeId, Object, Record, Token, TokenDigest, Trial,
+    WallTime,
 };
 use crate::right::Term;
 use crate::topology::{ObjectRef, Topology, TopologyError};
@@ -79,6 +80,9 @@ pub enum Action {
         member: Member,
         /// The token it presents.
         token: TokenDigest,
+        /// The newest log version that its release supports. For the leader's checks before the
+        /// proposal; the state machine ignores it, so an older member may drop it.
+        supported: LogVersion,
     },
     /// A member's new name, address or key. Role and number stay.
     Amend(Member),

@@ -121,7 +121,7 @@ impl Replicated {
             | Action::Restore(_) => return self.change_once(index, command),
             Action::Confirm(revision) => self.confirm(*revision)?,
             Action::Found { cluster, member } => self.found(*cluster, member)?,
-            Action::Admit { member, token } => return self.admit(index, member, *token),
+            Action::Admit { member, token, .. } => return self.admit(index, member, *token),
             Action::Amend(member) => self.members.amend(member)?,
             Action::Expel(id) => {
                 self.members.expel(*id)?;

@@ -12,8 +12,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{
-    Action, Answer, Author, ClusterId, Member, MemberRole, NodeId, Purpose, Replicated, Token,
-    TokenDigest, WallTime,
+    Action, Answer, Author, ClusterId, LogVersion, Member, MemberRole, NodeId, Purpose, Replicated,
+    Token, TokenDigest, WallTime,
 };
 use bridge_model::types::Name;
 use proto::cluster::{self, admission_server};
@@ -92,9 +92,10 @@ impl Admission {
         let nobody = sign(&trust, &state, &request, me.cluster, NodeId(0)).await?;
         let candidate = candidate(&request, &nobody)?;
         let before = admitted_before(&node, &state, &request.name, secret.digest());
+        let supported = LogVersion::from_wire(request.log_version);
         let admitted = match before.filter(|member| member.key == candidate.key) {
             Some(member) => member,
-            None => self.redeem(&node, &state, &secret, candidate).await?,
+            None => self.redeem(&node, &state, &secret, candidate, supported).await?,
         };
         let certificate = sign(&trust, &state, &request, me.cluster, admitted.id).await?;
         blocking(move || respond(&trust, me.cluster.0.to_vec(), &state, &admitted, certificate))
@@ -132,12 +133,13 @@ impl Admission {
         state: &Replicated,
         secret: &Secret,
         candidate: Member,
+        supported: LogVersion,
     ) -> Result<Member, Failure> {
         let digest = secret.digest();
         let token = state.tokens.iter().find(|token| token.digest == digest);
         let role = judge(token, (self.shared.options.wall)())?;
         let member = Member { role, ..candidate };
-        let action = Action::Admit { member: member.clone(), token: digest };
+        let action = Action::Admit { member: member.clone(), token: digest, supported };
         let author = Author {
             name: format!("token:{}", token.map_or("", |token| token.name.as_str())),
             origin: self.shared.options.name.to_string(),

@@ -74,6 +74,7 @@ pub(super) async fn join(
         name: shared.options.name.to_string(),
         address,
         csr: csr.into(),
+        log_version: proto::replicated::VERSION,
     };
     let response = ask(&asked, &config, &message).await.inspect_err(|failure| {
         // Whoever refuses has not admitted this host; otherwise the key is needed for the next attempt.

@@ -207,7 +207,7 @@ impl Node {
 
     /// The token that admitted a member, as long as the log goes back to its admission.
     pub(crate) fn admitted_by(&self, member: NodeId) -> Option<TokenDigest> {
-        self.shared.admitted_by(member)
+        self.shared.admission(member).map(|admission| admission.token)
     }
 
     /// How it is.

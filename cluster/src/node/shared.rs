@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use bridge_model::replicated::{Action, NodeId, Replicated, TokenDigest};
+use bridge_model::replicated::{Action, LogVersion, NodeId, Replicated, TokenDigest};
 use openraft::{EntryPayload, Raft, RaftMetrics, ServerState};
 use parking_lot::Mutex;
 use proto::cluster::{peer_request, peer_response};
@@ -75,6 +75,12 @@ pub(super) struct Shared {
     pub(super) incoming: Mutex<Incoming>,
 }
 
+/// What a member presented when it joined.
+pub(super) struct Admission {
+    pub(super) token: TokenDigest,
+    pub(super) supported: LogVersion,
+}
+
 /// A snapshot that comes in.
 #[derive(Debug, Default)]
 pub(super) struct Incoming {
@@ -124,14 +130,14 @@ impl Shared {
         self.places.borrow().index
     }
 
-    /// The token that admitted a member: its number is the index of the command that did it.
-    pub(super) fn admitted_by(&self, member: NodeId) -> Option<TokenDigest> {
+    /// How a member was admitted: its number is the index of the command that did it.
+    pub(super) fn admission(&self, member: NodeId) -> Option<Admission> {
         if member.0 > self.applied() {
             return None;
         }
         match &self.store.entries(member.0..=member.0).ok()?.first()?.payload {
             EntryPayload::Normal(Payload(command)) => match command.action {
-                Action::Admit { token, .. } => Some(token),
+                Action::Admit { token, supported, .. } => Some(Admission { token, supported }),
                 _ => None,
             },
             _ => None,

@@ -41,6 +41,11 @@ impl Shared {
         }
         let refused = |failure| Attempt::Answered(Err(failure));
         let state = self.state();
+        if let Action::Admit { member, supported, .. } = &command.action
+            && *supported < state.log_version
+        {
+            return Err(refused(too_old_to_join(member, *supported, state.log_version)));
+        }
         if needed > state.log_version {
             // Refused commands stay in the log too: a typo must not end the chance to downgrade.
             let outcome = (*state).clone().apply(self.applied() + 1, command);
@@ -80,6 +85,7 @@ impl Shared {
             match supported {
                 Some(version) if version >= needed => {}
                 Some(_) => outdated.push(member),
+                None if self.is_joining_with(member, needed) => {}
                 None => silent.push(member),
             }
         }
@@ -87,6 +93,12 @@ impl Shared {
             return Ok(());
         }
         Err(upgrade_required(needed, &outdated, &silent))
+    }
+
+    /// A host cannot answer between its admission and its first start, so its request counts.
+    fn is_joining_with(&self, member: &Member, needed: LogVersion) -> bool {
+        member.incarnation == 0
+            && self.admission(member.id).is_some_and(|admission| admission.supported >= needed)
     }
 
     /// The newest log version that a member supports; `None` if it does not answer in time.
@@ -109,6 +121,16 @@ impl Shared {
             }
         }
     }
+}
+
+/// The reason is one that release 0.1.0 knows.
+fn too_old_to_join(host: &Member, supported: LogVersion, in_use: LogVersion) -> Failure {
+    let message = format!(
+        "the cluster uses log version {in_use}, and the release on {} supports only {supported}: \
+         install the release that the members run, then join again with the same token",
+        host.name
+    );
+    Failure::new(ErrorReason::NotInThisRelease, message)
 }
 
 fn upgrade_required(needed: LogVersion, outdated: &[&Member], silent: &[&Member]) -> Failure {

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{
-    Action, Answer, MemberRole, NodeId, Purpose, Token, TokenDigest, WallTime,
+    Action, Answer, LogVersion, MemberRole, NodeId, Purpose, Token, TokenDigest, WallTime,
 };
 use cluster::store::StoreError;
 use proto::v1::ErrorReason as Reason;
@@ -119,7 +119,8 @@ pub(crate) async fn join(world: &Arc<World>, role: MemberRole) -> u64 {
     let (name, purpose) = (format!("token-{}", member.id), Purpose::Join(role));
     let token = Token { digest, name, purpose, expires: WallTime(u64::MAX / 2) };
     admin(world, Action::Mint(token), &[Reason::ResourceExists]).await;
-    let admit = Action::Admit { member: member.clone(), token: digest };
+    let admit =
+        Action::Admit { member: member.clone(), token: digest, supported: LogVersion::NEWEST };
     let done = admin(world, admit, &[Reason::TokenInvalid, Reason::MemberExists]).await;
     let id = match done {
         Some(Answer::Numbered(id)) => id.0,

@@ -1,7 +1,7 @@
 //! Commands, both ways.
 
 use bridge_model::replicated::{
-    Action, ClusterId, Command, NodeId, RequestId, TokenDigest, WallTime,
+    Action, ClusterId, Command, LogVersion, NodeId, RequestId, TokenDigest, WallTime,
 };
 use bridge_model::types::Revision;
 
@@ -46,9 +46,14 @@ impl From<&Action> for Wire {
                 cluster_id: cluster.0.to_vec().into(),
                 member: Some(member.into()),
             }),
-            Action::Admit { member, token } => Self::Admit(cluster::Admit {
+            Action::Admit { member, token, supported } => Self::Admit(cluster::Admit {
                 member: Some(member.into()),
                 token_sha256: token.0.to_vec().into(),
+                supported_log_version: if *supported == LogVersion::V1 {
+                    0
+                } else {
+                    supported.get()
+                },
             }),
             Action::Amend(member) => Self::Amend(cluster::Amend { member: Some(member.into()) }),
             Action::Expel(id) => Self::Expel(cluster::Expel { id: id.0 }),
@@ -122,6 +127,7 @@ fn action(path: &str, version: u32, wire: &Wire) -> Read<Action> {
         Wire::Admit(wire) => Action::Admit {
             member: the_member("admit.member", wire.member.as_ref())?,
             token: TokenDigest(octets(&at("admit.token_sha256"), &wire.token_sha256)?),
+            supported: LogVersion::from_wire(wire.supported_log_version),
         },
         Wire::Amend(wire) => Action::Amend(the_member("amend.member", wire.member.as_ref())?),
         Wire::Expel(wire) => Action::Expel(NodeId(wire.id)),

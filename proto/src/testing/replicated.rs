@@ -133,6 +133,10 @@ fn rights() -> impl Strategy<Value = Rights> {
     })
 }
 
+fn log_version() -> impl Strategy<Value = LogVersion> {
+    (1..=LogVersion::NEWEST.get()).prop_map(LogVersion::from_wire)
+}
+
 fn action() -> BoxedStrategy<Action> {
     let cluster = any::<[u8; 16]>().prop_map(ClusterId);
     prop_oneof![
@@ -143,7 +147,8 @@ fn action() -> BoxedStrategy<Action> {
         1 => (revision(), option::of(revision()))
             .prop_map(|(to, expected)| Action::Rollback { to, expected }),
         1 => (cluster, member()).prop_map(|(cluster, member)| Action::Found { cluster, member }),
-        1 => (member(), digest()).prop_map(|(member, token)| Action::Admit { member, token }),
+        1 => (member(), digest(), log_version())
+            .prop_map(|(member, token, supported)| Action::Admit { member, token, supported }),
         1 => member().prop_map(Action::Amend),
         1 => id().prop_map(Action::Expel),
         1 => token().prop_map(Action::Mint),
@@ -229,8 +234,7 @@ pub(crate) fn state() -> BoxedStrategy<Replicated> {
     let drill = (id(), option::of(name()), any::<u64>())
         .prop_map(|(member, gateway, index)| Drill { member, gateway, index });
     let aside = (btree_map(id(), drain, 0..3), option::of(drill));
-    let log_version = (1..=LogVersion::NEWEST.get()).prop_map(LogVersion::from_wire);
-    let rest = (trial, confirmed, option::of(rights()), aside, log_version);
+    let rest = (trial, confirmed, option::of(rights()), aside, log_version());
     (cluster, site, time(), vec(remembered(), 0..3), rest)
         .prop_map(|((cluster, members, expelled, tokens), site, clock, requests, rest)| {
             let (trial, confirmed, rights, (drained, drill), log_version) = rest;

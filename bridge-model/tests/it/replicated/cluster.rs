@@ -1,8 +1,8 @@
 //! Members and tokens.
 
 use bridge_model::replicated::{
-    Action, Answer, ApiRole, BadToken, ClusterId, Drain, Member, MemberRole, Members, NodeId,
-    Purpose, Refusal, Token, TokenDigest, WallTime,
+    Action, Answer, ApiRole, BadToken, ClusterId, Drain, LogVersion, Member, MemberRole, Members,
+    NodeId, Purpose, Refusal, Token, TokenDigest, WallTime,
 };
 use bridge_model::right::{Epoch, GuardSet, Rights, Term};
 use proptest::prelude::*;
@@ -28,7 +28,8 @@ fn token(secret: u8, purpose: Purpose) -> Token {
 }
 
 fn admit(text: &str, role: MemberRole, secret: u8) -> Action {
-    Action::Admit { member: member(0, text, role), token: TokenDigest([secret; 32]) }
+    let supported = LogVersion::NEWEST;
+    Action::Admit { member: member(0, text, role), token: TokenDigest([secret; 32]), supported }
 }
 
 /// A cluster of the gateway `a`, number 1.

@@ -115,6 +115,7 @@ async fn an_admission_is_repeated_for_who_has_the_token_of_it_and_for_nobody_els
         name: "gw-b".to_owned(),
         address: "192.0.2.1:7000".to_owned(),
         csr: PrivateKey::generate().unwrap().signing_request().unwrap().into(),
+        log_version: proto::replicated::VERSION,
     };
     let first = client.join(request.clone()).await.unwrap().into_inner();
     assert!(first.refused.is_none() && !first.peer_ca_key.is_empty(), "{:?}", first.refused);

@@ -7,8 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bridge_model::replicated::{
-    Action, Answer, Author, Change, ClusterId, Edit, Member, MemberRole, NodeId, Object, Presence,
-    Purpose, Token, TokenDigest, WallTime,
+    Action, Answer, Author, Change, ClusterId, Edit, LogVersion, Member, MemberRole, NodeId,
+    Object, Presence, Purpose, Token, TokenDigest, WallTime,
 };
 use bridge_model::topology::{Bridge, Kind, ObjectRef};
 use parking_lot::Mutex;
@@ -213,6 +213,17 @@ impl Lab {
 
     /// Admits a member and starts it.
     pub(super) async fn join(&mut self, role: MemberRole) -> u64 {
+        let id = self.admit(role, LogVersion::NEWEST).await.unwrap();
+        self.begin(id, None).await;
+        id
+    }
+
+    /// Admits a member whose release supports this log version.
+    pub(super) async fn admit(
+        &mut self,
+        role: MemberRole,
+        supported: LogVersion,
+    ) -> Result<u64, Failure> {
         self.named += 1;
         let digest = TokenDigest([u8::try_from(self.named).unwrap(); 32]);
         let name = format!("token-{}", self.named);
@@ -220,10 +231,10 @@ impl Lab {
         let token = Token { digest, name, purpose, expires };
         self.write(Action::Mint(token)).await.unwrap();
         let admitted = member(1000 + self.named, role);
-        let proposed = self.write(Action::Admit { member: admitted, token: digest }).await.unwrap();
+        let proposed =
+            self.write(Action::Admit { member: admitted, token: digest, supported }).await?;
         let Answer::Numbered(id) = proposed.answer else { panic!("{:?}", proposed.answer) };
-        self.begin(id.0, None).await;
-        id.0
+        Ok(id.0)
     }
 
     /// Proposes at whichever member there is.
