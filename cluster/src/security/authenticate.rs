@@ -2,16 +2,17 @@
 //! missing. As a layer it stands before every service of the API: what it lets through carries a caller.
 
 use std::fmt;
-use std::pin::Pin;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
-use std::task::{Context, Poll, ready};
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use axum::http::{Extensions, HeaderMap, Method, Request, Response};
-use bridge_model::replicated::{ApiRole, Replicated};
+use bridge_model::replicated::{ApiRole, Replicated, TokenDigest};
+use futures_util::future::BoxFuture;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 use tonic::Status;
@@ -22,11 +23,34 @@ use super::accept::Origin;
 use super::audit::{Audit, Entry};
 use super::identity::{Certified, ClientIdentity};
 use super::token::{ApiToken, TokenError};
-use super::{Caller, roles};
+use super::{Caller, roles, stream};
 use crate::node::Wall;
 
 /// Reads the replicated state.
 pub type ReadState = Arc<dyn Fn() -> Arc<Replicated> + Send + Sync>;
+
+/// What a caller has shown. It can be checked again for as long as a response streams.
+#[derive(Clone, Debug)]
+enum Credential {
+    /// The user id of somebody on the local socket.
+    Local(u32),
+    Certificate(Certified<ClientIdentity>),
+    Token(TokenDigest),
+}
+
+impl Credential {
+    /// A certificate counts before a token.
+    fn shown(origin: &Origin, headers: &HeaderMap) -> Result<Self, Failure> {
+        match origin {
+            Origin::Local(uid) => Ok(Self::Local(*uid)),
+            Origin::Client(_, certified) => Ok(Self::Certificate(certified.clone())),
+            Origin::Stranger(_) => bearer(headers).map(Self::Token),
+            Origin::Member(..) => Err(unknown(
+                "a certificate of a member is not one of a client: `sluice cluster certificate` makes one",
+            )),
+        }
+    }
+}
 
 /// Tells who sent a request.
 #[derive(Clone)]
@@ -66,22 +90,23 @@ impl Authenticator {
     /// # Errors
     /// Nobody that is known; the message says why.
     pub fn caller(&self, origin: &Origin, headers: &HeaderMap) -> Result<Caller, Failure> {
-        match origin {
-            Origin::Local(0) => Ok(Caller::local("root")),
-            Origin::Local(uid) => Ok(Caller::local(&uid.to_string())),
-            Origin::Client(remote, certified) => {
-                let role = self.certified_role(certified)?;
-                let name = certified.identity.name.clone();
-                Ok(Caller { name, role, remote: Some(*remote) })
+        self.identify(&Credential::shown(origin, headers)?, origin.remote())
+    }
+
+    fn identify(
+        &self,
+        credential: &Credential,
+        remote: Option<SocketAddr>,
+    ) -> Result<Caller, Failure> {
+        let (name, role) = match credential {
+            Credential::Local(0) => return Ok(Caller::local("root")),
+            Credential::Local(uid) => return Ok(Caller::local(&uid.to_string())),
+            Credential::Certificate(certified) => {
+                (certified.identity.name.clone(), self.certified_role(certified)?)
             }
-            Origin::Stranger(remote) => {
-                let (name, role) = self.bearer(headers)?;
-                Ok(Caller { name, role, remote: Some(*remote) })
-            }
-            Origin::Member(..) => Err(unknown(
-                "a certificate of a member is not one of a client: `sluice cluster certificate` makes one",
-            )),
-        }
+            Credential::Token(digest) => self.token(*digest)?,
+        };
+        Ok(Caller { name, role, remote })
     }
 
     /// Checked with each request: a connection can outlive the certificate that it began with.
@@ -101,22 +126,8 @@ impl Authenticator {
         Ok(identity.role)
     }
 
-    fn bearer(&self, headers: &HeaderMap) -> Result<(String, ApiRole), Failure> {
-        let mut values = headers.get_all(AUTHORIZATION).iter();
-        let Some(value) = values.next() else {
-            return Err(unknown(
-                "no client certificate and no token: show a certificate, or send `authorization: Bearer <token>`",
-            ));
-        };
-        if values.next().is_some() {
-            return Err(unknown("there are several `authorization` headers"));
-        }
-        let text = bearer_text(value).ok_or_else(|| {
-            unknown("the `authorization` header is not of the form `Bearer <token>`")
-        })?;
-        let token = ApiToken::from_text(text)
-            .map_err(|error: TokenError| unknown(format!("the token cannot be used: {error}")))?;
-        let (digest, now, state) = (token.secret.digest(), (self.wall)(), (self.state)());
+    fn token(&self, digest: TokenDigest) -> Result<(String, ApiRole), Failure> {
+        let (now, state) = ((self.wall)(), (self.state)());
         match state.tokens.api_role(digest, now) {
             // Such a caller would be taken for somebody on the local socket in the history.
             Ok((name, _)) if name.starts_with("local:") => {
@@ -137,13 +148,20 @@ impl Authenticator {
     }
 
     /// Lets a request through or says why not.
-    fn admit<B>(&self, request: &Request<B>) -> Result<Caller, Failure> {
+    fn admit<B>(&self, request: &Request<B>) -> Result<(Caller, Credential), Failure> {
         let origin = origin(request.extensions())
             .ok_or_else(|| unknown("it is not known where the request comes from"))?;
-        let caller = self.caller(&origin, request.headers())?;
+        let credential = Credential::shown(&origin, request.headers())?;
+        let caller = self.identify(&credential, origin.remote())?;
         let path = request.uri().path();
-        let allowed = if is_grpc(request.headers()) || roles::needed(path).is_some() {
+        let allowed = if roles::needed(path).is_some() {
             roles::authorise(path, &caller)
+        } else if is_grpc(request.headers()) {
+            let message = format!(
+                "there is no method {path} in sluice {}: check the name, or upgrade this host",
+                env!("CARGO_PKG_VERSION")
+            );
+            Err(Failure::new(ErrorReason::NotInThisRelease, message))
         } else {
             let reads = [Method::GET, Method::HEAD, Method::OPTIONS].contains(request.method());
             let needed = if reads { ApiRole::Viewer } else { ApiRole::Provisioner };
@@ -152,7 +170,17 @@ impl Authenticator {
         if let (Err(failure), Some(audit)) = (&allowed, &self.audit) {
             audit.record(Entry::new(&caller, path, failure.reason.word()));
         }
-        allowed.map(|()| caller)
+        allowed.map(|()| (caller, credential))
+    }
+
+    /// What a streaming response to `request` must keep checking. A unary gRPC response is never cut: its
+    /// work is done, even if that was to revoke the caller's own token.
+    fn recheck<B>(&self, request: &Request<B>, credential: Credential) -> Option<stream::Check> {
+        if stream::is_unary(request.uri().path()) || matches!(credential, Credential::Local(_)) {
+            return None;
+        }
+        let authenticator = self.clone();
+        Some(Box::new(move || authenticator.identify(&credential, None).map(drop)))
     }
 }
 
@@ -167,6 +195,24 @@ fn origin(extensions: &Extensions) -> Option<Origin> {
 
 fn unknown(message: impl Into<String>) -> Failure {
     Failure::new(ErrorReason::Unauthenticated, message)
+}
+
+/// The digest of the token in the headers.
+fn bearer(headers: &HeaderMap) -> Result<TokenDigest, Failure> {
+    let mut values = headers.get_all(AUTHORIZATION).iter();
+    let Some(value) = values.next() else {
+        return Err(unknown(
+            "no client certificate and no token: show a certificate, or send `authorization: Bearer <token>`",
+        ));
+    };
+    if values.next().is_some() {
+        return Err(unknown("there are several `authorization` headers"));
+    }
+    let text = bearer_text(value)
+        .ok_or_else(|| unknown("the `authorization` header is not of the form `Bearer <token>`"))?;
+    let token = ApiToken::from_text(text)
+        .map_err(|error: TokenError| unknown(format!("the token cannot be used: {error}")))?;
+    Ok(token.secret.digest())
 }
 
 fn bearer_text(value: &HeaderValue) -> Option<&str> {
@@ -229,72 +275,45 @@ where
     B: HttpBody + Send + 'static,
     B::Data: Send,
     S: Service<Request<B>, Response = Response<R>>,
+    S::Future: Send + 'static,
     R: HttpBody<Data = Bytes> + Send + 'static,
     R::Error: Into<BoxError>,
 {
     type Response = Response<Body>;
     type Error = S::Error;
-    type Future = Answer<S::Future>;
+    type Future = BoxFuture<'static, Result<Response<Body>, S::Error>>;
 
     fn poll_ready(&mut self, context: &mut Context<'_>) -> Poll<Result<(), S::Error>> {
         self.inner.poll_ready(context)
     }
 
-    fn call(&mut self, mut request: Request<B>) -> Answer<S::Future> {
+    fn call(&mut self, mut request: Request<B>) -> Self::Future {
         // Whatever is there was not put there by us.
         request.extensions_mut().remove::<Caller>();
         match self.authenticator.admit(&request) {
-            Ok(caller) => {
+            Ok((caller, credential)) => {
+                let check = self.authenticator.recheck(&request, credential);
                 request.extensions_mut().insert(caller);
                 // What is no longer needed should not end up in somebody's log.
                 request.headers_mut().remove(AUTHORIZATION);
-                Answer::Asked(Box::pin(self.inner.call(request)))
+                let answer = self.inner.call(request);
+                Box::pin(async {
+                    let response = answer.await?.map(Body::new);
+                    Ok(match check {
+                        Some(check) => stream::while_valid(response, check),
+                        None => response,
+                    })
+                })
             }
             Err(failure) => {
                 self.authenticator.refused.fetch_add(1, Ordering::Relaxed);
                 tracing::debug!(path = request.uri().path(), %failure, "a request was refused");
                 let response = refusal(failure, is_grpc(request.headers()));
-                Answer::Refused(Box::pin(async {
+                Box::pin(async {
                     read_to_end(request.into_body()).await;
-                    response
-                }))
+                    Ok(response)
+                })
             }
-        }
-    }
-}
-
-/// The answer to a request: that of the service, or a refusal.
-pub enum Answer<F> {
-    /// The service works on it.
-    Asked(Pin<Box<F>>),
-    /// It was refused.
-    Refused(Pin<Box<dyn Future<Output = Response<Body>> + Send>>),
-}
-
-impl<F> fmt::Debug for Answer<F> {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.write_str(match self {
-            Self::Asked(_) => "Asked(..)",
-            Self::Refused(_) => "Refused(..)",
-        })
-    }
-}
-
-impl<F, R, E> Future for Answer<F>
-where
-    F: Future<Output = Result<Response<R>, E>>,
-    R: HttpBody<Data = Bytes> + Send + 'static,
-    R::Error: Into<BoxError>,
-{
-    type Output = Result<Response<Body>, E>;
-
-    fn poll(self: Pin<&mut Self>, context: &mut Context<'_>) -> Poll<Self::Output> {
-        match self.get_mut() {
-            Self::Asked(future) => {
-                let answer = ready!(future.as_mut().poll(context));
-                Poll::Ready(answer.map(|response| response.map(Body::new)))
-            }
-            Self::Refused(response) => response.as_mut().poll(context).map(Ok),
         }
     }
 }

@@ -19,6 +19,7 @@ pub mod identity;
 pub mod pki;
 pub mod reload;
 pub mod roles;
+mod stream;
 pub mod tls;
 pub mod token;
 

@@ -1,5 +1,6 @@
 //! Clusters of several hosts in one process, over TCP and TLS on the loopback.
 
+mod clients;
 mod joining;
 mod keys;
 mod running;

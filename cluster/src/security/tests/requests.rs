@@ -270,12 +270,12 @@ async fn a_refused_request_is_read_to_its_end_so_that_http2_delivers_the_answer(
 }
 
 #[tokio::test]
-async fn a_method_without_a_row_is_refused_for_everybody() {
+async fn a_method_without_a_row_is_unimplemented_for_everybody() {
     let inner = tower::service_fn(|_: Request<Body>| async {
         Ok::<_, std::convert::Infallible>(Response::new(Body::empty()))
     });
     let mut service = authenticator(state([]), None).layer().layer(inner);
-    for (path, status) in [("/sluice.cluster.v1.Peer/Call", Some("7")), (HEALTH, None)] {
+    for (path, status) in [("/sluice.cluster.v1.Peer/Call", Some("12")), (HEALTH, None)] {
         let mut request = Request::builder()
             .uri(path)
             .header(header::CONTENT_TYPE, "application/grpc")

@@ -1,0 +1,231 @@
+//! Remote clients of a real member's API, over TLS: how long their credentials let them in.
+
+use hyper_util::rt::TokioIo;
+use proto::v1::ErrorReason;
+use proto::v1::gateway_cluster_client::GatewayClusterClient;
+use proto::v1::gateway_config_client::GatewayConfigClient;
+use rustls::{ClientConfig, RootCertStore};
+use tokio::io::{AsyncBufReadExt as _, AsyncReadExt as _, AsyncWriteExt as _, BufReader};
+use tokio::net::TcpStream;
+use tokio_rustls::TlsConnector;
+use tokio_rustls::client::TlsStream;
+use tonic::service::Routes;
+use tonic::transport::{Channel, Endpoint};
+use tonic::{Code, Request, Streaming};
+
+use super::*;
+use crate::api::{Api, ApiServer, Listener, LocalHost};
+use crate::security::pki;
+
+/// A host that accepts every site and forwards nothing.
+#[derive(Debug)]
+struct Idle;
+
+#[tonic::async_trait]
+impl LocalHost for Idle {
+    async fn check(&self, _: Arc<Topology>, _: bool) -> Result<Vec<String>, Failure> {
+        Ok(Vec::new())
+    }
+    fn offer_text(&self, _: &Topology, _: String) {}
+    async fn programmed(&self, _: bridge_model::types::Revision, _: Duration) -> bool {
+        true
+    }
+    async fn site_file(&self) -> Result<(Topology, String), Failure> {
+        Err(Failure::new(ErrorReason::SiteFileMissing, "there is none"))
+    }
+    fn applied(&self) -> bridge_model::types::Revision {
+        bridge_model::types::Revision(0)
+    }
+    fn conditions(&self) -> Vec<v1::Condition> {
+        Vec::new()
+    }
+    fn effective_mtu(&self, _: &Name) -> Option<u32> {
+        None
+    }
+}
+
+/// The remote API of a host.
+pub(super) struct Remote {
+    address: SocketAddr,
+    _server: ApiServer,
+}
+
+impl Remote {
+    pub(super) async fn of(host: &Host) -> Self {
+        let (cluster, routes) = (host.it(), |_: &_| Routes::default());
+        let api = Api::new(Arc::new(cluster.clone()), Arc::new(Idle), cluster.audit(), routes, &[]);
+        let listener = TcpListener::bind("127.0.0.1:0").unwrap();
+        let address = listener.local_addr().unwrap();
+        let tls = cluster.api_tls(address).unwrap();
+        let listener = Listener::Remote { listener, tls, refusals: Arc::default() };
+        Self { address, _server: api.await.unwrap().serve(listener).unwrap() }
+    }
+
+    /// Connects when it is first used.
+    pub(super) fn channel(&self, mut config: ClientConfig) -> Channel {
+        config.alpn_protocols = vec![b"h2".to_vec()];
+        let address = self.address;
+        let connector = tower::service_fn(move |_| {
+            let stream = connect(address, config.clone());
+            async move { stream.await.map(TokioIo::new) }
+        });
+        Endpoint::from_static("http://gateway").connect_with_connector_lazy(connector)
+    }
+}
+
+async fn connect(
+    address: SocketAddr,
+    config: ClientConfig,
+) -> std::io::Result<TlsStream<TcpStream>> {
+    let stream = TcpStream::connect(address).await?;
+    TlsConnector::from(Arc::new(config)).connect("localhost".try_into().unwrap(), stream).await
+}
+
+fn trusting(ca: &str) -> rustls::ConfigBuilder<ClientConfig, rustls::client::WantsClientCert> {
+    let mut roots = RootCertStore::empty();
+    roots.add_parsable_certificates(pki::certificates_from_pem(ca.as_bytes()).unwrap());
+    let provider = Arc::new(rustls::crypto::ring::default_provider());
+    let versions = ClientConfig::builder_with_provider(provider);
+    versions.with_safe_default_protocol_versions().unwrap().with_root_certificates(roots)
+}
+
+pub(super) fn with_certificate(issued: &v1::IssueCertificateResponse) -> ClientConfig {
+    let chain = pki::certificates_from_pem(issued.certificate.as_bytes()).unwrap();
+    let key = pki::PrivateKey::from_pem(&issued.key).unwrap().pkcs8().to_vec();
+    trusting(&issued.ca).with_client_auth_cert(chain, key.try_into().unwrap()).unwrap()
+}
+
+/// For a client that shows a token.
+async fn anonymous(host: &Host) -> ClientConfig {
+    trusting(&certificate(host).await.ca).with_no_client_auth()
+}
+
+/// An administrator's certificate, valid for a year.
+pub(super) async fn certificate(host: &Host) -> v1::IssueCertificateResponse {
+    let (name, role) = ("alice".to_owned(), v1::ApiRole::Admin.into());
+    let request = v1::IssueCertificateRequest { name, role, lifetime: None };
+    host.it().issue_certificate(request).await.unwrap()
+}
+
+/// An administrator's token, valid for a year.
+async fn token(host: &Host, name: &str) -> String {
+    let purpose = Some(Purpose::Api(v1::ApiRole::Admin.into()));
+    let request = v1::CreateTokenRequest { purpose, name: name.to_owned(), lifetime: None };
+    host.it().create_token(author(), request).await.unwrap().token
+}
+
+fn bearing<T>(token: &str, message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert("authorization", format!("Bearer {token}").parse().unwrap());
+    request
+}
+
+pub(super) async fn watch(
+    channel: Channel,
+    request: Request<v1::WatchRequest>,
+) -> Streaming<v1::WatchEvent> {
+    let mut events = GatewayConfigClient::new(channel).watch(request).await.unwrap().into_inner();
+    events.message().await.unwrap().unwrap();
+    events
+}
+
+/// The events until the stream fails, and the failure.
+pub(super) async fn rest_of(mut events: Streaming<v1::WatchEvent>) -> (String, Failure) {
+    let mut seen = Vec::new();
+    loop {
+        match tokio::time::timeout(PATIENCE, events.message()).await.expect("it did not end") {
+            Ok(event) => seen.push(event.expect("it ended without a status")),
+            Err(status) => return (format!("{seen:?}"), Failure::from_status(&status).unwrap()),
+        }
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_watch_ends_when_its_token_is_revoked_and_others_go_on() {
+    let a = founder().await;
+    let remote = Remote::of(&a).await;
+    let channel = remote.channel(anonymous(&a).await);
+    let (doomed, kept) = (token(&a, "doomed").await, token(&a, "kept").await);
+    let ending = watch(channel.clone(), bearing(&doomed, v1::WatchRequest::default())).await;
+    let other = remote.channel(anonymous(&a).await);
+    let mut lasting = watch(other, bearing(&kept, v1::WatchRequest::default())).await;
+
+    // By the token itself: that answer still arrives.
+    let revoke = bearing(&doomed, v1::RevokeTokenRequest { name: "doomed".into() });
+    GatewayClusterClient::new(channel).revoke_token(revoke).await.unwrap();
+    add(a.it(), "afterwards").await.unwrap();
+
+    let (seen, failure) = rest_of(ending).await;
+    assert_eq!(failure.code, Code::Unauthenticated, "{failure}");
+    assert!(failure.message.contains("revoked"), "{failure}");
+    assert!(!seen.contains("afterwards"), "{seen}");
+    while !format!("{:?}", lasting.message().await.unwrap().unwrap()).contains("afterwards") {}
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_idle_watch_ends_when_its_token_or_certificate_expires() {
+    let a = founder().await;
+    let remote = Remote::of(&a).await;
+    let request = bearing(&token(&a, "robot").await, v1::WatchRequest::default());
+    let by_token = watch(remote.channel(anonymous(&a).await), request).await;
+    let channel = remote.channel(with_certificate(&certificate(&a).await));
+    let by_certificate = watch(channel, Request::new(v1::WatchRequest::default())).await;
+
+    a.clock.advance(2 * pki::LIFETIME);
+
+    for (events, why) in
+        [(by_token, "token robot expired on"), (by_certificate, "alice expired on")]
+    {
+        let (_, failure) = rest_of(events).await;
+        assert_eq!(failure.reason, ErrorReason::Unauthenticated, "{failure}");
+        assert!(failure.message.contains(why), "{failure}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rest_watch_ends_with_an_error_in_its_own_format() {
+    let a = founder().await;
+    let remote = Remote::of(&a).await;
+    for (accept, before, after) in
+        [("*/*", "\n", "\n"), ("text/event-stream", "event: error\ndata: ", "\n\n")]
+    {
+        let token = token(&a, "robot").await;
+        let mut stream = connect(remote.address, anonymous(&a).await).await.unwrap();
+        // HTTP/1.0, so that the body is not cut into chunks.
+        let request = format!(
+            "GET /v1:watch HTTP/1.0\r\naccept: {accept}\r\nauthorization: Bearer {token}\r\n\r\n"
+        );
+        stream.write_all(request.as_bytes()).await.unwrap();
+        let (mut stream, mut text) = (BufReader::new(stream), String::new());
+        stream.read_line(&mut text).await.unwrap();
+        assert!(text.contains("200 OK"), "{text}");
+
+        a.it().propose(Action::Revoke("robot".into()), author(), None).await.unwrap();
+
+        tokio::time::timeout(PATIENCE, stream.read_to_string(&mut text)).await.unwrap().unwrap();
+        let (_, last) = text.strip_suffix(after).unwrap().rsplit_once(before).unwrap();
+        let last: serde_json::Value = serde_json::from_str(last).unwrap();
+        assert_eq!(last["error"]["status"], "UNAUTHENTICATED", "{text}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_unknown_method_is_unimplemented_for_a_known_caller_only() {
+    let a = founder().await;
+    let remote = Remote::of(&a).await;
+    let known = with_certificate(&certificate(&a).await);
+    for (config, code) in
+        [(known, Code::Unimplemented), (anonymous(&a).await, Code::Unauthenticated)]
+    {
+        for path in ["/sluice.v1.GatewayConfig/OfTomorrow", "/other.Service/Method"] {
+            let mut client = tonic::client::Grpc::new(remote.channel(config.clone()));
+            client.ready().await.unwrap();
+            let codec = tonic_prost::ProstCodec::<v1::ExportRequest, v1::ExportResponse>::default();
+
+            let answer =
+                client.unary(Request::new(v1::ExportRequest {}), path.parse().unwrap(), codec);
+
+            assert_eq!(answer.await.unwrap_err().code(), code, "{path}");
+        }
+    }
+}
