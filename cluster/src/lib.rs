@@ -21,6 +21,7 @@ pub mod api;
 pub mod host;
 pub mod inbox;
 pub mod leases;
+pub mod logging;
 pub mod macs;
 pub mod node;
 pub mod raft;

@@ -2,6 +2,7 @@
 
 use std::io::{self, IsTerminal as _};
 
+use cluster::logging::EscapedFields;
 use tracing_subscriber::EnvFilter;
 
 /// What is logged unless `RUST_LOG` says otherwise: consensus tells of every heartbeat and of every
@@ -15,6 +16,7 @@ pub fn start() {
         .with_env_filter(filter)
         .with_writer(io::stderr)
         .with_target(false)
+        .fmt_fields(EscapedFields)
         .with_ansi(io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none());
     // A second start, in tests, keeps the first subscriber.
     let _ = if std::env::var_os("JOURNAL_STREAM").is_some() {

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::io::Write;
 
+use bridge_model::text::Escaped;
 use proto::v1::condition::Severity;
 use proto::v1::status::Health;
 use proto::v1::{Condition, Convergence, GetStatusRequest, Status, Worker};
@@ -11,8 +12,8 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{
-    Colour, Format, OUTCOME, Output, Report, Table, Tone, duration, gap, grouped, moment, outcome,
-    rate, span, vid_ranges, word,
+    Colour, Format, OUTCOME, Output, Report, Table, Tone, duration, gap, grouped, indented, moment,
+    outcome, rate, span, vid_ranges, word,
 };
 
 /// Shows the state of the host; what is wrong decides the exit code.
@@ -51,7 +52,7 @@ fn text(status: &Status, colour: Colour, wide: bool) -> String {
         text.push_str(&condition_text(condition, colour));
     }
     for note in &status.notes {
-        _ = writeln!(text, "  note: {note}");
+        _ = writeln!(text, "  note: {}", Escaped(note));
     }
     text.push('\n');
     text.push_str(&summary(status).text());
@@ -80,8 +81,8 @@ pub(super) fn condition_text(condition: &Condition, colour: Colour) -> String {
     let mut text = format!(
         "  {} {}: {}{since}   [{}]\n",
         colour.paint(tone, mark),
-        condition.object,
-        condition.message,
+        Escaped(&condition.object),
+        indented(&condition.message, 7),
         condition.reason
     );
     for (label, words) in [("effect", &condition.effect), ("do", &condition.remedy)] {

@@ -3,15 +3,17 @@
 //! Every command builds a [`Report`]: the value itself, which becomes JSON or YAML unchanged, and the
 //! text that a person reads. So no format can say more than another by accident.
 
+mod escape;
 mod table;
 mod text;
 
 use std::io::{self, Write};
 
+use bridge_model::text::Escaped;
 use serde::Serialize;
 
+pub(crate) use self::escape::{indented, lines as escaped_lines};
 pub(crate) use self::table::Table;
-use self::text::one_line;
 pub(crate) use self::text::{
     OUTCOME, duration, gap, grouped, moment, octets, outcome, rate, span, vid_ranges, word, yes,
 };
@@ -70,10 +72,11 @@ impl Colour {
         }
     }
 
-    /// `text` in the colour of `tone`.
+    /// One line of `text` in the colour of `tone`.
     pub(crate) fn paint(self, tone: Tone, text: &str) -> String {
+        let text = Escaped(text);
         let code = match (self, tone) {
-            (Self::Off, _) => return text.to_owned(),
+            (Self::Off, _) => return text.to_string(),
             (Self::On, Tone::Good) => 32,
             (Self::On, Tone::Warning) => 33,
             (Self::On, Tone::Bad) => 31,
@@ -120,9 +123,9 @@ impl<W: Write> Output<W> {
         self.raw(&text)
     }
 
-    /// Writes `text` as it is.
+    /// Writes lines of text, with whatever would act on a terminal escaped.
     pub(crate) fn raw(&mut self, text: &str) -> Result<(), Failure> {
-        self.bytes(text.as_bytes())
+        self.bytes(escaped_lines(text, self.colour).as_bytes())
     }
 
     /// Writes `octets` as they are.
@@ -137,18 +140,22 @@ impl<W: Write> Output<W> {
 }
 
 fn lines(names: &[String]) -> String {
-    names.iter().fold(String::new(), |text, name| text + &one_line(name) + "\n")
+    names.iter().fold(String::new(), |text, name| text + &format!("{}\n", Escaped(name)))
 }
 
 fn json<T: Serialize>(value: &T) -> Result<String, Failure> {
     serde_json::to_string_pretty(value)
-        .map(|text| text + "\n")
+        .map(|text| escape::json(&text) + "\n")
         .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })
 }
 
 fn yaml<T: Serialize>(value: &T) -> Result<String, Failure> {
     let mut text = serde_saphyr::to_string(value)
         .map_err(|error| Failure::Encode { format: "YAML", reason: error.to_string() })?;
+    if escape::is_unsafe(&text) {
+        // JSON is YAML too, and there every string can take escapes.
+        return json(value);
+    }
     if !text.ends_with('\n') {
         text.push('\n');
     }

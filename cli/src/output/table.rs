@@ -1,6 +1,6 @@
 //! Borderless columns, as kubectl prints them: easy on the eye, and on `awk`.
 
-use super::text::one_line;
+use bridge_model::text::Escaped;
 use comfy_table::presets::NOTHING;
 use comfy_table::{Cell, CellAlignment, ContentArrangement};
 
@@ -43,7 +43,7 @@ impl Table {
     where
         I: IntoIterator<Item = String>,
     {
-        let mut cells: Vec<String> = cells.into_iter().map(shown).collect();
+        let mut cells: Vec<String> = cells.into_iter().map(|cell| shown(&cell)).collect();
         cells.resize(self.columns, EMPTY.to_owned());
         self.inner.add_row(cells);
     }
@@ -55,12 +55,6 @@ impl Table {
 }
 
 /// A cell is one line, whatever the other side sent: a neighbour's name must not move the cursor.
-fn shown(cell: String) -> String {
-    if cell.is_empty() {
-        return EMPTY.to_owned();
-    }
-    if cell.chars().any(char::is_control) {
-        return one_line(&cell);
-    }
-    cell
+fn shown(cell: &str) -> String {
+    if cell.is_empty() { EMPTY.to_owned() } else { Escaped(cell).to_string() }
 }

@@ -13,7 +13,7 @@ fn a_table_has_no_border_and_no_blank_at_the_end_of_a_line() {
 
     assert_eq!(
         table.text(),
-        "NAME     FRAMES   NOTE\ntrunk0     1204   -\np1            7   two lines\n"
+        "NAME     FRAMES   NOTE\ntrunk0     1204   -\np1            7   two\\nlines\n"
     );
 }
 
@@ -96,4 +96,42 @@ fn json_and_yaml_carry_the_same_value() {
 
     assert_eq!(parsed, value);
     assert!(json(&value).unwrap().ends_with("}\n"));
+}
+
+const HOSTILE: &str = "a\u{1b}[2J\u{1b}[31m\r\u{9b}\u{7f}\u{202e}\u{e0041}b";
+
+fn printed(format: Format, colour: Colour) -> String {
+    let mut written = Vec::new();
+    let mut table = Table::new(&["NAME"]);
+    table.row([HOSTILE.to_owned()]);
+    let text = format!("note: {HOSTILE}\n{}", table.text());
+    let report = Report { value: &[HOSTILE], names: vec![HOSTILE.to_owned()], text };
+    Output::new(&mut written, format, colour).report(&report).unwrap();
+    String::from_utf8(written).unwrap()
+}
+
+#[test]
+fn no_format_passes_terminal_controls_or_direction_overrides() {
+    for format in [Format::Table, Format::Wide, Format::Name, Format::Json, Format::Yaml] {
+        let text = printed(format, Colour::Off);
+        assert!(!escape::is_unsafe(&text) && text.is_ascii(), "{format:?}: {text:?}");
+    }
+    assert!(!printed(Format::Table, Colour::On).contains("\u{1b}[2J"));
+}
+
+#[test]
+fn escaping_changes_no_value_of_json_or_yaml() {
+    let from_json: [String; 1] = serde_json::from_str(&printed(Format::Json, Colour::On)).unwrap();
+    let from_yaml: [String; 1] =
+        serde_saphyr::from_str(&printed(Format::Yaml, Colour::On)).unwrap();
+
+    assert_eq!([from_json, from_yaml], [[HOSTILE]; 2]);
+}
+
+#[test]
+fn our_own_colours_pass_and_later_lines_of_a_message_are_indented() {
+    let painted = Colour::On.paint(Tone::Good, "OK");
+
+    assert_eq!(escaped_lines(&painted, Colour::On), painted);
+    assert_eq!(indented("one\nOK \u{1b}[32m", 2), "one\n  OK \\u{1b}[32m");
 }

@@ -139,8 +139,3 @@ pub(crate) const fn yes(holds: bool) -> &'static str {
 pub(crate) fn word(name: &str, prefix: &str) -> String {
     name.strip_prefix(prefix).unwrap_or(name).to_ascii_lowercase().replace('_', "-")
 }
-
-/// `text` with blanks for control characters.
-pub(super) fn one_line(text: &str) -> String {
-    text.replace(char::is_control, " ")
-}

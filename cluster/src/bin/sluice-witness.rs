@@ -75,6 +75,7 @@ fn start_logging() {
         .with_env_filter(filter)
         .with_writer(io::stderr)
         .with_target(false)
+        .fmt_fields(cluster::logging::EscapedFields)
         .with_ansi(io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none());
     if std::env::var_os("JOURNAL_STREAM").is_some() {
         lines.without_time().init();
