@@ -13,6 +13,7 @@ pub mod fuse;
 pub mod guard;
 pub mod handover;
 pub mod lacp;
+pub mod lint;
 pub mod nearest;
 pub mod oracle;
 pub mod pvid;

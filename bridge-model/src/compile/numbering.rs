@@ -202,6 +202,11 @@ pub struct Numbering {
 }
 
 impl Numbering {
+    /// The most transparent bridges on one host.
+    pub const TRANSPARENT_BRIDGES_MAX: u16 = TRANSPARENT_MAX;
+    /// The most other bridges and transit VLANs on one host.
+    pub const BRIDGES_MAX: u16 = LAST_PLAIN_FID;
+
     /// The fid of a domain; of a transparent bridge, that of untagged frames.
     pub fn fid_of(&self, domain: &Domain) -> Option<Fid> {
         self.domains.get(domain).copied()

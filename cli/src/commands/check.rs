@@ -1,17 +1,15 @@
 //! `sluice check`: finds out before anything is changed.
 
-mod advice;
-
 use std::collections::BTreeMap;
 use std::fmt::Write as _;
 use std::io::Write;
 use std::path::Path;
 
+use bridge_model::lint::{self, Line, Warning};
 use bridge_model::site::{self, SiteErrors};
 use bridge_model::topology::{Kind, Prune, Topology};
 use serde::Serialize;
 
-use self::advice::Advice;
 use super::{Document, host};
 use crate::args::Check;
 use crate::exit::Exit;
@@ -32,6 +30,13 @@ struct Verdict {
     objects: BTreeMap<&'static str, usize>,
     errors: Vec<Mistake>,
     problems: Vec<Advice>,
+}
+
+#[derive(Debug, Serialize)]
+struct Advice {
+    object: String,
+    message: String,
+    remedy: String,
 }
 
 #[derive(Debug, Serialize)]
@@ -84,7 +89,10 @@ fn check_file<W: Write>(
                 valid: true,
                 objects: counts(&topology),
                 errors: Vec::new(),
-                problems: advice::problems(&base.merge(&topology, Prune::Keep)),
+                problems: lint::warnings(&base.merge(&topology, Prune::Keep))
+                    .iter()
+                    .map(advice)
+                    .collect(),
             };
             let names = verdict.problems.iter().map(|advice| advice.object.clone()).collect();
             let text = text(&verdict, out.colour);
@@ -122,6 +130,11 @@ fn mistake(error: &site::SiteError) -> Mistake {
         message: error.message.clone(),
         help: error.help.clone(),
     }
+}
+
+fn advice(warning: &Warning) -> Advice {
+    let Line { object, message, remedy } = warning.into();
+    Advice { object, message, remedy }
 }
 
 fn counts(topology: &Topology) -> BTreeMap<&'static str, usize> {

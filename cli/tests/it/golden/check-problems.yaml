@@ -11,4 +11,4 @@ errors: []
 problems:
 - object: trunks/trunk0
   message: it is bound to no interface
-  remedy: set `host` and `interface`, or `lag`
+  remedy: "set `lag`, or `host` and `interface`: `sluice set trunks/trunk0 host=HOST interface=NAME` (`set` changes single fields, `apply` replaces the whole object)"

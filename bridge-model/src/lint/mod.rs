@@ -1,0 +1,137 @@
+//! What is valid in a site and still will not carry a frame.
+//!
+//! `sluice check`, the answer to a change and `sluice status` all show the result of [`warnings`].
+//! The replicated state machine never calls it, so a new rule here cannot change how a log replays.
+
+mod capacity;
+mod overlay;
+mod report;
+mod warning;
+
+use std::collections::BTreeMap;
+
+pub use capacity::{Excess, Limit, warnings_of_change};
+pub use report::{Line, SHOWN_PER_PROBLEM, fold, notes, worsened};
+pub use warning::{Problem, Warning};
+
+use crate::topology::{Kind, Topology, VlanSet};
+use crate::types::{Name, VlanId};
+
+/// The warnings of a valid site, problem by problem, in the order of names.
+///
+/// Time grows with the number of objects, where a VLAN link counts once for each host that has a
+/// trunk of its gateway bridge.
+pub fn warnings(site: &Topology) -> Vec<Warning> {
+    let carried = Carried::new(site);
+    let mut found = Vec::new();
+    capacity::check(site, &carried, &mut found);
+    bridges(site, &mut found);
+    gateway_bridges(site, &carried, &mut found);
+    trunks(site, &mut found);
+    vlan_links(site, &carried, &mut found);
+    access_ports(site, &mut found);
+    overlay::check(site, &carried, &mut found);
+    found
+}
+
+/// The VIDs that trunks carry.
+#[derive(Default)]
+struct Carried<'a> {
+    /// Of every gateway bridge that has a trunk, bound or not.
+    by_gateway: BTreeMap<&'a Name, VlanSet>,
+    /// By gateway bridge, then host: one set for each trunk there.
+    by_host: BTreeMap<&'a Name, BTreeMap<&'a Name, Vec<VlanSet>>>,
+}
+
+impl<'a> Carried<'a> {
+    fn new(site: &'a Topology) -> Self {
+        let mut linked: BTreeMap<&Name, VlanSet> = BTreeMap::new();
+        let mut carried = Self::default();
+        for trunk in site.trunks.values() {
+            let gateway = &trunk.gateway_bridge;
+            let vids = match &trunk.allowed {
+                Some(allowed) => allowed,
+                None => linked.entry(gateway).or_insert_with(|| site.linked_vids(gateway)),
+            };
+            carried.by_gateway.entry(gateway).or_default().add(vids);
+            let mut hosts: Vec<_> = site.links_of_trunk(trunk).iter().map(|l| &l.host).collect();
+            hosts.sort();
+            hosts.dedup();
+            for host in hosts {
+                let on_hosts = carried.by_host.entry(gateway).or_default();
+                on_hosts.entry(host).or_default().push(vids.clone());
+            }
+        }
+        carried
+    }
+
+    /// The hosts that carry a VID of a gateway bridge, each with the number of its trunks that do.
+    fn hosts(&self, gateway: &Name, vid: VlanId) -> impl Iterator<Item = (&'a Name, usize)> {
+        self.by_host.get(gateway).into_iter().flatten().filter_map(move |(host, trunks)| {
+            let count = trunks.iter().filter(|vids| vids.contains(vid)).count();
+            (count > 0).then_some((*host, count))
+        })
+    }
+}
+
+fn bridges(site: &Topology, found: &mut Vec<Warning>) {
+    let links = site.vlan_links.values().map(|link| &link.bridge);
+    let ports = site.access_ports.values().map(|port| &port.bridge);
+    let tunnels = site.tunnels.values().flat_map(|tunnel| &tunnel.bridges);
+    let mut attached: BTreeMap<&Name, usize> = BTreeMap::new();
+    for bridge in links.chain(ports).chain(tunnels) {
+        *attached.entry(bridge).or_default() += 1;
+    }
+    for name in site.bridges.keys() {
+        let problem = match attached.get(name) {
+            None => Problem::BridgeUnused,
+            Some(1) => Problem::BridgeDeadEnd,
+            Some(_) => continue,
+        };
+        found.push(Warning::new(Kind::Bridge, name, problem));
+    }
+}
+
+fn gateway_bridges(site: &Topology, carried: &Carried<'_>, found: &mut Vec<Warning>) {
+    for name in site.gateway_bridges.keys() {
+        if !carried.by_gateway.contains_key(name) {
+            found.push(Warning::new(Kind::GatewayBridge, name, Problem::NoTrunk));
+        }
+    }
+}
+
+fn trunks(site: &Topology, found: &mut Vec<Warning>) {
+    for (name, trunk) in &site.trunks {
+        let mut add = |problem| found.push(Warning::new(Kind::Trunk, name, problem));
+        if trunk.attachment.is_none() {
+            add(Problem::TrunkUnbound);
+        } else if site.links_of_trunk(trunk).is_empty() {
+            add(Problem::LagEmpty);
+        }
+        if trunk.allowed.as_ref().is_some_and(VlanSet::is_empty) {
+            add(Problem::NothingAllowed);
+        }
+    }
+}
+
+fn vlan_links(site: &Topology, carried: &Carried<'_>, found: &mut Vec<Warning>) {
+    for key in site.vlan_links.keys() {
+        let vids = carried.by_gateway.get(&key.gateway_bridge);
+        if vids.is_some_and(|vids| !vids.contains(key.vid)) {
+            let problem =
+                Problem::VidNotAllowed { gateway_bridge: key.gateway_bridge.clone(), vid: key.vid };
+            found.push(Warning::new(Kind::VlanLink, key, problem));
+        }
+    }
+}
+
+fn access_ports(site: &Topology, found: &mut Vec<Warning>) {
+    for (name, port) in &site.access_ports {
+        if port.binding.is_none() {
+            found.push(Warning::new(Kind::AccessPort, name, Problem::PortUnbound));
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

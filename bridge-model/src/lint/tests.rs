@@ -1,0 +1,157 @@
+use super::*;
+use crate::site::parse;
+use crate::topology::AccessPort;
+
+const SOUND: &str = "
+hosts: [{name: gw-a}]
+bridges: [{name: web}]
+gatewayBridges: [{name: gw}]
+trunks: [{name: trunk0, gatewayBridge: gw, host: gw-a, interface: eth1}]
+vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: web}]
+accessPorts: [{name: p1, bridge: web, host: gw-a, interface: vm1}]
+";
+
+fn objects(document: &str) -> Vec<String> {
+    warnings(&parse("test", document).unwrap()).iter().map(|w| w.object.to_string()).collect()
+}
+
+#[test]
+fn a_site_that_carries_frames_has_no_problem() {
+    assert!(objects(SOUND).is_empty());
+    assert!(objects("{}").is_empty());
+}
+
+#[test]
+fn each_thing_that_carries_no_frame_is_named() {
+    for (from, to, object) in [
+        (", host: gw-a, interface: eth1", "", "trunks/trunk0"),
+        (", host: gw-a, interface: vm1", "", "accessPorts/p1"),
+        ("interface: eth1", "interface: eth1, allowed: [20]", "vlanLinks/gw/10"),
+        ("{name: gw}", "{name: gw}, {name: idle}", "gatewayBridges/idle"),
+        ("{name: web}", "{name: web}, {name: idle}", "bridges/idle"),
+    ] {
+        let document = SOUND.replacen(from, to, 1);
+        assert_ne!(document, SOUND);
+        assert_eq!(objects(&document), [object], "{document}");
+    }
+}
+
+#[test]
+fn a_bridge_with_one_way_in_has_none_out() {
+    let document =
+        SOUND.replace("accessPorts: [{name: p1, bridge: web, host: gw-a, interface: vm1}]", "");
+
+    assert_eq!(objects(&document), ["bridges/web"]);
+}
+
+const OVERLAY: &str = "
+hosts:
+- {name: gw-a, vtep: 192.0.2.1, underlay: [{interface: up0, addresses: 192.0.2.1/24}]}
+- {name: cn-1, vtep: 192.0.2.2, underlay: [{interface: up0, addresses: 192.0.2.2/24}]}
+bridges: [{name: web, vni: 7}]
+gatewayBridges: [{name: gw}]
+trunks: [{name: trunk0, gatewayBridge: gw, host: gw-a, interface: eth1}]
+vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: web}]
+accessPorts: [{name: p1, bridge: web, host: cn-1, interface: vm1}]
+tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-a, cn-1]}]
+tunnels: [{name: far, zone: dc, remote: 192.0.2.9, bridges: [web]}]
+";
+
+#[test]
+fn an_overlay_that_joins_its_hosts_has_no_problem() {
+    assert!(objects(OVERLAY).is_empty());
+    // One port and a foreign endpoint are two ways, too.
+    let document = OVERLAY
+        .replace("accessPorts: [{name: p1, bridge: web, host: cn-1, interface: vm1}]", "")
+        .replace("[gw-a, cn-1]", "[gw-a]");
+    assert_eq!(objects(&document), [""; 0]);
+}
+
+#[test]
+fn each_thing_that_keeps_hosts_apart_is_named() {
+    for (from, to, expected) in [
+        ("[gw-a, cn-1]", "[gw-a]", &["bridges/web"][..]),
+        ("underlay: [{interface: up0, addresses: 192.0.2.2/24}]", "", &["hosts/cn-1"]),
+        ("bridges: [web]", "bridges: []", &["tunnels/far"]),
+        ("[gw-a, cn-1]", "[]", &["bridges/web", "tunnelZones/dc"]),
+    ] {
+        let document = OVERLAY.replacen(from, to, 1);
+        assert_ne!(document, OVERLAY);
+        assert_eq!(objects(&document), expected, "{document}");
+    }
+    let without =
+        OVERLAY.replace("tunnels: [{name: far, zone: dc, remote: 192.0.2.9, bridges: [web]}]", "");
+    assert!(objects(&without).is_empty());
+    assert_eq!(objects(&without.replace("web, vni: 7", "web")), ["bridges/web"]);
+    let alone = without.replace("[gw-a, cn-1]", "[gw-a]");
+    assert_eq!(objects(&alone), ["bridges/web", "tunnelZones/dc"]);
+}
+
+#[test]
+fn a_trunk_that_allows_nothing_is_named_with_the_links_that_it_cuts_off() {
+    let document = SOUND.replace("interface: eth1", "interface: eth1, allowed: []");
+
+    assert_eq!(objects(&document), ["trunks/trunk0", "vlanLinks/gw/10"]);
+}
+
+#[test]
+fn a_trunk_on_a_lag_puts_its_bridges_on_the_hosts_of_the_lag() {
+    let document = OVERLAY
+        .replace("host: gw-a, interface: eth1}]", "lag: bond0}]")
+        .replace("[gw-a, cn-1]", "[cn-1]");
+    let lag = "lags: [{name: bond0, members: [{host: gw-a, interface: eth1}]}]";
+
+    assert_eq!(objects(&format!("{document}{lag}")), ["bridges/web"]);
+}
+
+#[test]
+fn hosts_are_joined_if_each_pair_shares_a_zone() {
+    let problems = |zones: &str| {
+        let host = |n| format!("{{name: h{n}, vtep: 192.0.2.{n}}}");
+        let port = |n| format!("{{name: p{n}, bridge: web, host: h{n}, interface: vm}}");
+        let [hosts, ports] = [[1, 2, 3].map(host), [1, 2, 3].map(port)].map(|all| all.join(","));
+        let document = format!(
+            "hosts: [{hosts}]\nbridges: [{{name: web, vni: 7}}]\naccessPorts: [{ports}]\n\
+             tunnelZones: [{{name: x, kind: gre, hosts: [h1, h2]}}, \
+             {{name: y, kind: gre, hosts: [h1, h3]}}{zones}]"
+        );
+        let found = warnings(&parse("test", &document).unwrap()).into_iter();
+        found.map(|w| w.problem).filter(|p| *p != Problem::NoUnderlay).collect::<Vec<_>>()
+    };
+
+    let apart = Problem::NoCommonZone("h2".parse().unwrap(), "h3".parse().unwrap());
+    assert_eq!(problems(""), [apart]);
+    assert_eq!(problems(", {name: z, kind: gre, hosts: [h2, h3]}"), []);
+}
+
+/// The warnings of `SOUND` with these unbound ports added.
+fn with_unbound(names: impl Iterator<Item = String>) -> Vec<Warning> {
+    let mut site = parse("test", SOUND).unwrap();
+    for name in names {
+        let port = AccessPort::new(name.parse().unwrap(), "web".parse().unwrap(), None);
+        site.access_ports.insert(port.name.clone(), port);
+    }
+    warnings(&site)
+}
+
+#[test]
+fn thousands_of_warnings_fold_into_a_few_lines_and_a_count() {
+    let lines = |count| fold(&with_unbound((0..count).map(|n| format!("u{n}"))));
+
+    assert!(lines(SHOWN_PER_PROBLEM + 1).iter().all(|line| line.object.contains('/')));
+    let many = lines(20_000);
+    assert_eq!(many.len(), SHOWN_PER_PROBLEM + 1);
+    let count = many[SHOWN_PER_PROBLEM].to_string();
+    assert!(count.starts_with("accessPorts: 19995 more are bound to no interface; "), "{count}");
+}
+
+#[test]
+fn the_warning_that_a_change_causes_is_not_hidden_by_older_ones() {
+    let old = || (0..100).map(|n| format!("a{n}"));
+    let (before, after) = (with_unbound(old()), with_unbound(old().chain(["z".to_owned()])));
+
+    let first = notes(&before, &after).remove(0);
+
+    assert!(first.starts_with("accessPorts/z: it is bound to no interface; "), "{first}");
+    assert!(first.contains("sluice set accessPorts/z "), "{first}");
+}

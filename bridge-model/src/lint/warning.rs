@@ -1,0 +1,119 @@
+//! The warnings, with their messages and remedies.
+
+use std::fmt;
+
+use super::Excess;
+use crate::topology::{Kind, ObjectRef};
+use crate::types::{Name, VlanId};
+
+/// Something that a site may have on purpose, but probably has not.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Warning {
+    /// The object concerned.
+    pub object: ObjectRef,
+    /// What is wrong with it.
+    pub problem: Problem,
+}
+
+/// What is wrong with an object. The message follows the object's name.
+#[derive(Clone, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[expect(missing_docs, reason = "the message says what each is")]
+pub enum Problem {
+    #[error("{0}")]
+    OverLimit(Excess),
+    #[error("it has neither an access port nor a VLAN link")]
+    BridgeUnused,
+    #[error("only one port, VLAN link or tunnel leads into it, so no frame can leave it")]
+    BridgeDeadEnd,
+    #[error("it has no trunk, so none of its VLANs reaches a wire")]
+    NoTrunk,
+    #[error("it is bound to no interface")]
+    TrunkUnbound,
+    #[error("its LAG has no members")]
+    LagEmpty,
+    #[error("its `allowed` list is empty, so it drops every VLAN")]
+    NothingAllowed,
+    #[error("no trunk of {gateway_bridge} allows VID {vid}")]
+    VidNotAllowed { gateway_bridge: Name, vid: VlanId },
+    #[error("it is bound to no interface")]
+    PortUnbound,
+    #[error("it has ports on {0} and {1}, but no `vni`, so it is two networks")]
+    NoVni(Name, Name),
+    #[error("it has ports on {0} and {1}, which are in no tunnel zone together")]
+    NoCommonZone(Name, Name),
+    #[error("it is in a tunnel zone, but has no underlay link to send by")]
+    NoUnderlay,
+    #[error("it has no host")]
+    ZoneEmpty,
+    #[error("it has one host only and no foreign endpoint")]
+    ZoneOfOne,
+    #[error("it carries no bridge")]
+    TunnelUnused,
+}
+
+impl Problem {
+    /// Whether the compiler of a host that is affected reports this too, in more detail.
+    pub const fn is_also_compiler_note(&self) -> bool {
+        matches!(self, Self::NoVni(..) | Self::NoCommonZone(..) | Self::NoUnderlay)
+    }
+
+    /// What several objects with this problem have in common, to follow "12 more".
+    pub(super) const fn of_many(&self) -> &'static str {
+        match self {
+            Self::OverLimit(_) => "limits of hosts are exceeded",
+            Self::BridgeUnused => "have neither an access port nor a VLAN link",
+            Self::BridgeDeadEnd => "have only one port, VLAN link or tunnel",
+            Self::NoTrunk => "have no trunk",
+            Self::TrunkUnbound | Self::PortUnbound => "are bound to no interface",
+            Self::LagEmpty => "are on a LAG without members",
+            Self::NothingAllowed => "allow no VLAN",
+            Self::VidNotAllowed { .. } => "have a VID that no trunk allows",
+            Self::NoVni(..) => "have ports on several hosts, but no `vni`",
+            Self::NoCommonZone(..) => "have ports on hosts that share no tunnel zone",
+            Self::NoUnderlay => "are in a tunnel zone without an underlay link",
+            Self::ZoneEmpty => "have no host",
+            Self::ZoneOfOne => "have one host only",
+            Self::TunnelUnused => "carry no bridge",
+        }
+    }
+}
+
+impl Warning {
+    pub(super) fn new(kind: Kind, id: impl fmt::Display, problem: Problem) -> Self {
+        Self { object: ObjectRef::new(kind, id), problem }
+    }
+
+    /// What to do.
+    pub fn remedy(&self) -> String {
+        // A partial document is how a port usually loses its binding.
+        let bind = |keys: &str| {
+            format!(
+                "set {keys}: `sluice set {} host=HOST interface=NAME` (`set` changes single \
+                 fields, `apply` replaces the whole object)",
+                self.object
+            )
+        };
+        let remedy = match &self.problem {
+            Problem::TrunkUnbound => return bind("`lag`, or `host` and `interface`"),
+            Problem::PortUnbound => return bind("`host` and `interface`"),
+            Problem::OverLimit(excess) => excess.limit.remedy(),
+            Problem::BridgeUnused | Problem::BridgeDeadEnd => {
+                "add an access port or a VLAN link, or remove the bridge"
+            }
+            Problem::NoTrunk => "add a trunk that names it as `gatewayBridge`",
+            Problem::LagEmpty => "add `members` to the lag",
+            Problem::NothingAllowed => {
+                "list VIDs in `allowed`, or leave the key out to allow every linked VLAN"
+            }
+            Problem::VidNotAllowed { .. } => {
+                "add the VID to `allowed` of a trunk, or remove the link"
+            }
+            Problem::NoVni(..) => "set `vni` on the bridge",
+            Problem::NoCommonZone(..) => "add both hosts to one of `tunnelZones`",
+            Problem::NoUnderlay => "set `underlay`",
+            Problem::ZoneEmpty | Problem::ZoneOfOne => "add hosts to the zone, or remove it",
+            Problem::TunnelUnused => "add `bridges`, or remove the tunnel",
+        };
+        remedy.to_owned()
+    }
+}
