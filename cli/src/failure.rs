@@ -98,6 +98,21 @@ pub(crate) enum Failure {
         /// `--timeout`.
         limit: Duration,
     },
+    /// The daemon answers, but what was waited for has not happened in time.
+    #[error(
+        "{task}: it is not after {}{}\n  \
+         see `sluice cluster status`, or allow more time with --timeout",
+        crate::output::duration(*.limit),
+        .reasons.iter().fold(String::new(), |text, reason| text + "\n  " + reason)
+    )]
+    NotReached {
+        /// What was being done.
+        task: String,
+        /// `--timeout`.
+        limit: Duration,
+        /// Which hosts are behind, and why.
+        reasons: Vec<String>,
+    },
     /// Nobody knows whether a change was made.
     #[error(
         "{cause}\n  to be sure, repeat the command here or on another member with --request-id {request_id}: then it is made once"
@@ -238,7 +253,10 @@ impl Failure {
             Self::SocketDenied { .. } | Self::Expired { .. } | Self::Untrusted { .. } => {
                 Exit::Denied
             }
-            Self::Timeout { .. } | Self::NotProgrammed { .. } | Self::NotFlushed => Exit::Timeout,
+            Self::Timeout { .. }
+            | Self::NotReached { .. }
+            | Self::NotProgrammed { .. }
+            | Self::NotFlushed => Exit::Timeout,
             Self::Exists { .. } => Exit::Conflict,
             Self::Unsure { cause, .. } => match cause.exit() {
                 // Where the connection broke, nobody answers.

@@ -16,6 +16,7 @@ use bridge_model::replicated::{
 use bridge_model::right::Line;
 use bridge_model::topology::{Kind, LinkKey, RedundancyMode};
 use bridge_model::types::{Name, Revision};
+use cluster::api::MemberRefusal;
 use cluster::host::{Cluster, Report, SILENCE, stranded};
 use proto::v1::ErrorReason;
 use tokio::sync::{oneshot, watch};
@@ -362,6 +363,7 @@ impl Agent {
             leaderless: status.leaderless,
             trouble: self.cluster.trouble(),
             silent,
+            refusals: MemberRefusal::of_others(&state, &reports),
             unleased: self.unleased.map(|since| self.shared.now().saturating_sub(since)),
             pulse_gap_max: pulse_gap_max.filter(|gap| !gap.is_zero()),
             unguarded: unguarded(&state),

@@ -3,6 +3,7 @@
 //! A condition is derived from the facts each time it is asked for; only the moment it was first
 //! seen is remembered ([`Since`]), so a condition can neither be forgotten nor outlive its cause.
 
+use std::cmp::Ordering;
 use std::collections::HashMap;
 use std::time::Duration;
 
@@ -161,6 +162,10 @@ reasons! {
     MemberSilent = "MEMBER_SILENT", Warning,
         "What it announced may be old. When too many voters are missing, nothing can be changed.",
         "See whether it runs and whether the network between the two works. If it is gone for good and a majority is left: `sluice cluster remove NAME`.";
+    /// Another member cannot run a revision that the cluster has agreed on.
+    MemberRefuses = "MEMBER_REFUSES", Warning,
+        "That member forwards by an older revision, and later changes do not reach its ports.",
+        "Change what the message names, or go back: `sluice rollback REVISION`. `sluice status` on that member says more.";
     /// The node file asks for the API on a remote address, and it is not served there.
     ApiUnserved = "API_UNSERVED", Warning,
         "Remote clients cannot connect; the local socket works.",
@@ -205,10 +210,14 @@ reasons! {
     ControlOverload = "CONTROL_OVERLOAD", Warning,
         "Some stations were learned later, or some control frames were not read.",
         "See `sluice drops` for a port that floods control frames.";
-    /// The model knows it, and this release does not do it.
+    /// A native VLAN, a static MAC or a gateway bridge lacks something that it needs in order to work.
     NotActive = "NOT_ACTIVE", Warning,
-        "It is accepted and has no effect.",
-        "Remove it, or wait for a release that does it.";
+        "It is accepted and does not work as configured; the message says why.",
+        "Add what the message names as missing (a VLAN link, a working port, `transit: true`), or remove the setting.";
+    /// `sluice check` warns of an object: it is valid, but cannot carry frames as it is configured.
+    ConfigWarning = "CONFIG_WARNING", Info,
+        "Frames that need this object are not forwarded.",
+        "Follow the remedy that `sluice status` or `sluice describe` gives for the object; nothing, if it is unused on purpose.";
     /// Several hosts have trunks of a gateway bridge, and there are not three members to guard leases.
     NoFailover = "NO_FAILOVER", Info,
         "If a host fails, the VLANs that it forwards wait until it is back.",
@@ -254,20 +263,26 @@ pub struct Condition {
     pub message: String,
     /// How long it has been so, if that is known from elsewhere; else it counts from when it was seen first.
     pub age: Option<Duration>,
+    /// What to do, if that is known more precisely than for the reason in general.
+    pub remedy: Option<String>,
 }
 
 impl Condition {
     /// The condition `reason` of `object`.
     pub fn new(reason: Reason, object: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { reason, object: object.into(), message: message.into(), age: None }
+        Self { reason, object: object.into(), message: message.into(), age: None, remedy: None }
     }
 }
 
-/// Sorts conditions: worst first, and equal ones by object.
+/// Sorts conditions: worst first, and equal ones by object. Warnings about the site keep their order,
+/// in which a count follows the objects that are named.
 pub fn sort(conditions: &mut [Condition]) {
     conditions.sort_by(|a, b| {
         let severity = b.reason.severity().cmp(&a.reason.severity());
-        severity.then(a.reason.cmp(&b.reason)).then_with(|| a.object.cmp(&b.object))
+        severity.then(a.reason.cmp(&b.reason)).then_with(|| match a.reason {
+            Reason::ConfigWarning => Ordering::Equal,
+            _ => a.object.cmp(&b.object),
+        })
     });
 }
 
@@ -293,6 +308,10 @@ impl Since {
         let mut appeared = Vec::new();
         for condition in conditions {
             let key = (condition.reason, condition.object.clone());
+            // One object can have several conditions with the same reason.
+            if seen.contains_key(&key) {
+                continue;
+            }
             let since = self.seen.remove(&key).unwrap_or_else(|| {
                 appeared.push(condition.clone());
                 now
@@ -371,6 +390,7 @@ mod tests {
 
         assert_eq!(since.update(at(1), std::slice::from_ref(&down)).appeared.len(), 1);
         assert_eq!(since.update(at(5), std::slice::from_ref(&down)), Changes::default());
+        assert_eq!(since.update(at(5), &[down.clone(), down.clone()]), Changes::default());
         assert_eq!(since.age(at(6), &down), at(5));
         let known = Condition { age: Some(at(60)), ..down.clone() };
         assert_eq!(since.age(at(6), &known), at(60));

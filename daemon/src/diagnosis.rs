@@ -3,6 +3,7 @@
 mod cluster;
 mod lags;
 mod overlay;
+mod site;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -13,6 +14,8 @@ use bridge_model::types::Name;
 use bridge_model::wire;
 use fwd::counters::{Owner, PortSlot};
 
+use self::site::Detail;
+pub use self::site::LintCache;
 use crate::condition::{Condition, Reason, sort};
 use crate::interface::Presence;
 use crate::ports::{PortState, PortView};
@@ -29,8 +32,17 @@ const BPDU_QUIET: Duration = Duration::from_secs(30);
 /// The object of conditions that concern no single object.
 const HOST: &str = "host";
 
-/// Every condition of this host, worst first.
+/// The conditions of this host, worst first. Many warnings about the site are folded into a count.
 pub fn conditions(shared: &Shared, now: Duration) -> Vec<Condition> {
+    collect(shared, now, Detail::Folded)
+}
+
+/// The same with every warning, for the status of single objects.
+pub fn unfolded_conditions(shared: &Shared, now: Duration) -> Vec<Condition> {
+    collect(shared, now, Detail::Full)
+}
+
+fn collect(shared: &Shared, now: Duration, detail: Detail) -> Vec<Condition> {
     let site = shared.site();
     let observed = shared.observed.lock();
     let mut list = Vec::new();
@@ -53,6 +65,7 @@ pub fn conditions(shared: &Shared, now: Duration) -> Vec<Condition> {
     overload(&observed, &mut list);
     drop(observed);
     mac_table(shared, &mut list);
+    site::conditions(&shared.lint.of(&site.topology), detail, &mut list);
     sort(&mut list);
     list
 }
@@ -209,7 +222,24 @@ fn notes(site: &SiteView, list: &mut Vec<Condition>) {
         // A condition is shown behind its object's name.
         let said = note.to_string();
         let said = said.strip_prefix(&format!("{object}: ")).unwrap_or(&said).to_owned();
-        list.push(Condition::new(reason, object, said));
+        let remedy = remedy(note).map(str::to_owned);
+        list.push(Condition { remedy, ..Condition::new(reason, object, said) });
+    }
+}
+
+/// What to do about a note whose reason has several causes.
+const fn remedy(note: &Note) -> Option<&'static str> {
+    match note {
+        Note::StaticNotInForce { .. } => Some(
+            "Bring its port up (`sluice ports`, `sluice tunnels`), correct `port`, or remove the entry.",
+        ),
+        Note::TreeWithoutTransit { .. } => {
+            Some("Set `transit: true` on the gateway bridge, or give each host one trunk of it.")
+        }
+        Note::NativeUnlinked { .. } => {
+            Some("Add a VLAN link for that VID, or remove `native` from the trunk.")
+        }
+        _ => None,
     }
 }
 

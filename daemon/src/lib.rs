@@ -38,6 +38,7 @@ pub mod node;
 pub mod peers;
 pub mod ports;
 pub mod protocol;
+pub mod review;
 pub mod samples;
 pub mod service;
 pub mod shared;

@@ -16,6 +16,7 @@ use crate::control::ControlHandle;
 use crate::diagnosis;
 use crate::failures;
 use crate::peers;
+use crate::review;
 use crate::service::condition;
 use crate::shared::Shared;
 use crate::store::SiteStore;
@@ -66,7 +67,8 @@ pub fn read_site(files: &SiteStore) -> Result<(Topology, String), Failure> {
 #[tonic::async_trait]
 impl LocalHost for Local {
     async fn check(&self, site: Arc<Topology>, overwrites: bool) -> Result<Vec<String>, Failure> {
-        self.control.check(site, overwrites).await
+        let notes = self.control.check(Arc::clone(&site), overwrites).await?;
+        review::notes(&self.shared, &site, notes)
     }
 
     fn offer_text(&self, site: &Topology, text: String) {
@@ -106,7 +108,7 @@ impl LocalHost for Local {
 
     fn conditions(&self) -> Vec<v1::Condition> {
         let now = self.shared.now();
-        let conditions = diagnosis::conditions(&self.shared, now);
+        let conditions = diagnosis::unfolded_conditions(&self.shared, now);
         let observed = self.shared.observed.lock();
         conditions.iter().map(|c| condition(c, &observed.since, now)).collect()
     }

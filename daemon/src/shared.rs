@@ -11,6 +11,7 @@ use bridge_model::compile::{HostView, Note, Numbering, Tables};
 use bridge_model::replicated::{Waiting, WallTime};
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, Fid, MemberId, Name, Revision};
+use cluster::api::MemberRefusal;
 use fwd::counters::{CounterSlots, Snapshot};
 use fwd::{Learner, Released};
 use parking_lot::{Mutex, RwLock};
@@ -20,6 +21,7 @@ use crate::clock::Clock;
 use crate::condition::Since;
 use crate::control::Closure;
 use crate::convergence::Convergence;
+use crate::diagnosis::LintCache;
 use crate::interface::Interface;
 use crate::neighbors::Neighbors;
 use crate::ports::PortView;
@@ -103,6 +105,8 @@ pub struct ClusterView {
     pub trouble: Option<String>,
     /// Members that were not heard for a while.
     pub silent: Vec<Name>,
+    /// Other members that cannot run a revision.
+    pub refusals: Vec<MemberRefusal>,
     /// For how long this host has had no lease, if it has a part in VLANs that need one.
     pub unleased: Option<Duration>,
     /// The guards that are gone, if they are so many that nobody has a lease, and some VLAN needs one.
@@ -178,6 +182,8 @@ pub struct Shared {
     site: RwLock<Arc<SiteView>>,
     /// What was seen while running.
     pub observed: Mutex<Observed>,
+    /// The warnings of the site in force.
+    pub lint: LintCache,
     /// The learner.
     pub learning: Mutex<Learning>,
     /// The workers.
@@ -203,7 +209,19 @@ impl Shared {
         let (site, learning) = (RwLock::new(site), Mutex::new(learning));
         let protocols = Arc::default();
         let programmed = watch::Sender::new(Revision::default());
-        Self { clock, host, site, observed, learning, workers, interfaces, protocols, programmed }
+        let lint = LintCache::default();
+        Self {
+            clock,
+            host,
+            site,
+            observed,
+            lint,
+            learning,
+            workers,
+            interfaces,
+            protocols,
+            programmed,
+        }
     }
 
     /// The revision that all workers run, each time it has changed.

@@ -4,7 +4,10 @@ use std::fmt::Write as _;
 use std::io::Write;
 use std::time::Duration;
 
-use proto::v1::{ClusterMember, GetClusterRequest, GetStatusRequest, MemberRole, Status};
+use bridge_model::text::Escaped;
+use proto::v1::{
+    ClusterMember, GetClusterRequest, GetStatusRequest, HostProgress, MemberRole, Status,
+};
 use serde::Serialize;
 
 use super::get;
@@ -13,7 +16,7 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::kind::{Kind, resource_name};
-use crate::output::{Output, Report};
+use crate::output::{Output, Report, span};
 
 /// Between two questions: short against a person's patience, long against what a question costs.
 const PERIOD: Duration = Duration::from_millis(50);
@@ -53,17 +56,25 @@ pub(super) async fn run<W: Write>(
         names.push("site".to_owned());
     }
     let task = format!("wait until {} is programmed", names.join(", "));
+    let mut behind = Vec::new();
     let reached = tokio::time::timeout(client.limit(), async {
         if objects.is_empty() {
-            return site(client).await;
+            return site(client, &mut behind).await;
         }
         let mut revision = 0;
         for (kind, name) in objects {
-            revision = object(client, kind, &name).await?.max(revision);
+            revision = object(client, kind, &name, &mut behind).await?.max(revision);
         }
         Ok(revision)
     });
-    let revision = reached.await.map_err(|_| client.late(&task))??;
+    let revision = match reached.await {
+        Ok(revision) => revision?,
+        Err(_) if behind.is_empty() => return Err(client.late(&task)),
+        Err(_) => {
+            let reasons = reasons(&behind);
+            return Err(Failure::NotReached { task, limit: client.limit(), reasons });
+        }
+    };
     let text = names.iter().fold(String::new(), |mut text, name| {
         _ = writeln!(text, "{name} programmed   revision {revision}");
         text
@@ -74,34 +85,121 @@ pub(super) async fn run<W: Write>(
     Ok(Exit::Ok)
 }
 
-async fn object(client: &Client, kind: Kind, name: &str) -> Result<u64, Failure> {
+/// Waits for one object; `behind` holds the hosts that the last answer found lacking.
+async fn object(
+    client: &Client,
+    kind: Kind,
+    name: &str,
+    behind: &mut Vec<HostProgress>,
+) -> Result<u64, Failure> {
     loop {
         let status = get::fetch(client, kind, name).await?.status.unwrap_or_default();
         if status.programmed && !status.reconciling {
+            behind.clear();
             return Ok(status.revision);
         }
+        // The host that answers has to run the newest revision, whenever the object changed.
+        let lacks = |host: &HostProgress| {
+            !host.programmed || !status.programmed && host.applied_revision < status.revision
+        };
+        *behind = status.hosts.iter().filter(|host| lacks(host)).cloned().collect();
         tokio::time::sleep(PERIOD).await;
     }
 }
 
-async fn site(client: &Client) -> Result<u64, Failure> {
+/// Waits for the whole site; `behind` as for [`object`].
+async fn site(client: &Client, behind: &mut Vec<HostProgress>) -> Result<u64, Failure> {
     loop {
         let mut state = client.state();
         let status = client.call("read the status", state.get_status(GetStatusRequest {})).await?;
         let mut cluster = client.cluster();
         let request = cluster.get_cluster(GetClusterRequest {});
-        let members = client.call("read the cluster", request).await?.members;
-        let here = status.applied_revision == status.revision;
-        if here && members.iter().all(|member| runs(member, &status)) {
-            return Ok(status.revision);
+        let cluster = client.call("read the cluster", request).await?;
+        // The status of a host that refuses a revision names the older one that it runs.
+        let wanted = cluster.revision.max(status.revision);
+        *behind = hosts_behind(&status, &cluster.members, wanted);
+        if behind.is_empty() {
+            return Ok(wanted);
         }
         tokio::time::sleep(PERIOD).await;
     }
 }
 
-/// A member has nothing to run, or runs the site of this host.
-fn runs(member: &ClusterMember, here: &Status) -> bool {
-    member.role() == MemberRole::Witness
-        || member.name == here.host
-        || member.programmed_revision.is_some_and(|revision| revision >= here.revision)
+/// The hosts that do not run revision `wanted` yet.
+fn hosts_behind(here: &Status, members: &[ClusterMember], wanted: u64) -> Vec<HostProgress> {
+    let refusal = |reason: &str, object: &str| {
+        let found = here.conditions.iter().find(|c| c.reason == reason && c.object == object);
+        found.map(|condition| condition.message.clone()).unwrap_or_default()
+    };
+    let own = HostProgress {
+        host: here.host.clone(),
+        applied_revision: here.applied_revision,
+        programmed: here.applied_revision >= wanted,
+        last_heard: None,
+        refusal: refusal("REVISION_REFUSED", "host"),
+    };
+    let others = members.iter().filter(|m| m.role() != MemberRole::Witness && m.name != here.host);
+    let others = others.map(|member| HostProgress {
+        host: member.name.clone(),
+        applied_revision: member.programmed_revision.unwrap_or_default(),
+        programmed: member.programmed_revision.is_some_and(|revision| revision >= wanted),
+        last_heard: member.last_heard,
+        refusal: refusal("MEMBER_REFUSES", &format!("members/{}", member.name)),
+    });
+    [own].into_iter().chain(others).filter(|host| !host.programmed).collect()
+}
+
+/// One line for each of the first hosts that are behind; those that refuse come first.
+fn reasons(behind: &[HostProgress]) -> Vec<String> {
+    const SHOWN: usize = 10;
+    let mut hosts: Vec<_> = behind.iter().collect();
+    hosts.sort_by_key(|host| host.refusal.is_empty());
+    let line = |host: &&HostProgress| {
+        let why = match (host.refusal.as_str(), &host.last_heard) {
+            ("", None) => String::new(),
+            ("", Some(heard)) => format!(", last heard {} ago", span(Some(heard))),
+            (refusal, _) => format!(" and refuses a newer one: {}", Escaped(refusal)),
+        };
+        format!("{} runs revision {}{why}", host.host, host.applied_revision)
+    };
+    let more = (hosts.len() > SHOWN).then(|| format!("and {} more hosts", hosts.len() - SHOWN));
+    hosts.iter().take(SHOWN).map(line).chain(more).collect()
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_host_that_refuses_the_revision_is_named_with_its_reason_wherever_one_waits() {
+        let member = |name: &str, revision| ClusterMember {
+            name: name.to_owned(),
+            programmed_revision: Some(revision),
+            ..ClusterMember::default()
+        };
+        let members = [member("a", 5), member("b", 4)];
+        for (host, runs, reason, object) in
+            [("a", 5, "MEMBER_REFUSES", "members/b"), ("b", 4, "REVISION_REFUSED", "host")]
+        {
+            let condition = proto::v1::Condition {
+                reason: reason.to_owned(),
+                object: object.to_owned(),
+                message: "too many bridges".to_owned(),
+                ..Default::default()
+            };
+            let status = Status {
+                host: host.to_owned(),
+                revision: runs,
+                applied_revision: runs,
+                conditions: vec![condition],
+                ..Status::default()
+            };
+
+            assert_eq!(
+                reasons(&hosts_behind(&status, &members, 5)),
+                ["b runs revision 4 and refuses a newer one: too many bridges"]
+            );
+            assert_eq!(hosts_behind(&status, &members, 4), []);
+        }
+    }
 }

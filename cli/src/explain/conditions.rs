@@ -152,6 +152,11 @@ const CONDITIONS: &[(&str, &str, &str)] = &[
         "See whether it runs and is reached; `sluice cluster remove NAME` if it is gone for good and a majority is left.",
     ),
     (
+        "MEMBER_REFUSES",
+        "Another member cannot run a revision that the cluster has agreed on.",
+        "Change what the message names, or go back: `sluice rollback REVISION`. `sluice status` on that member says more.",
+    ),
+    (
         "API_UNSERVED",
         "The node file asks for the API on a remote address, and it is not served there.",
         "Do what the message says; it is tried again every few seconds.",
@@ -208,8 +213,13 @@ const CONDITIONS: &[(&str, &str, &str)] = &[
     ),
     (
         "NOT_ACTIVE",
-        "The object is accepted and has no effect in this release.",
-        "Remove it, or wait for a release that does it.",
+        "A native VLAN, a static MAC or a gateway bridge lacks something that it needs in order to work.",
+        "Add what the message names as missing (a VLAN link, a working port, `transit: true`), or remove the setting.",
+    ),
+    (
+        "CONFIG_WARNING",
+        "`sluice check` warns of an object: it is valid, but cannot carry frames as it is configured.",
+        "Follow the remedy that `sluice status` or `sluice describe` gives for the object; nothing, if it is unused on purpose.",
     ),
     (
         "NO_FAILOVER",

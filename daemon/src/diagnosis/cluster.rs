@@ -64,6 +64,10 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         let tunnel = if dead.contains(member) { ", and the tunnel to it is down" } else { "" };
         add(Reason::MemberSilent, &format!("members/{member}"), format!("it is not heard{tunnel}"));
     }
+    for refusal in &view.refusals {
+        let message = format!("it cannot run revision {}: {}", refusal.revision, refusal.why);
+        add(Reason::MemberRefuses, &format!("members/{}", refusal.member), message);
+    }
     if let Some(why) = &observed.unserved {
         add(Reason::ApiUnserved, HOST, why.clone());
     }
@@ -126,6 +130,11 @@ mod tests {
             leaderless: Some(minute),
             trouble: None,
             silent: vec!["gw-b".parse().unwrap()],
+            refusals: vec![::cluster::api::MemberRefusal {
+                member: "gw-c".parse().unwrap(),
+                revision: Revision(7),
+                why: "too many bridges".to_owned(),
+            }],
             unleased: Some(minute),
             lost_guards: Vec::new(),
             unguarded: vec!["gw".parse().unwrap()],
@@ -152,6 +161,7 @@ mod tests {
             ("VLANS_WAITING", "gatewayBridges/gw"),
             ("DRAINED", "hosts/gw-b"),
             ("MEMBER_SILENT", "members/gw-b"),
+            ("MEMBER_REFUSES", "members/gw-c"),
             ("API_UNSERVED", "host"),
             ("ON_TRIAL", "host"),
         ];

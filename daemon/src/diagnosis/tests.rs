@@ -17,7 +17,6 @@ fn words(shared: &Shared, now: Duration) -> Vec<(&'static str, String)> {
 
 const SITE: &str = "\
 hosts: [{name: gw-a}]
-bridges: [{name: web}]
 gatewayBridges: [{name: gw}]
 trunks: [{name: t1, gatewayBridge: gw, host: gw-a, interface: eth1}]
 ";
@@ -159,4 +158,42 @@ fn a_spanning_tree_frame_on_an_access_port_is_reported_until_none_came_for_a_whi
     };
     shared.observed.lock().shut.push(closure);
     assert_eq!(messages(140), [""; 0], "its guard says so");
+}
+
+#[test]
+fn thousands_of_warnings_are_folded_in_status_and_kept_for_each_object() {
+    let bridges: Vec<_> = (0..2000).map(|n| format!("{{name: b{n}}}")).collect();
+    let shared = shared(&format!("hosts: [{{name: gw-a}}]\nbridges: [{}]", bridges.join(",")));
+
+    let folded = conditions(&shared, Duration::ZERO);
+
+    assert_eq!(folded.len(), 6);
+    assert!(folded.iter().any(|condition| condition.message.starts_with("1995 more ")));
+    assert!(folded.iter().all(|c| c.reason.severity() == crate::condition::Severity::Info));
+    assert_eq!(unfolded_conditions(&shared, Duration::ZERO).len(), 2000);
+}
+
+#[test]
+fn a_split_bridge_is_reported_once_on_its_hosts_and_also_on_others() {
+    let split = |first: &str| {
+        let site = format!(
+            "hosts: [{{name: gw-a}}, {{name: gw-b}}, {{name: gw-c}}]\nbridges: [{{name: web}}]\n\
+             accessPorts: [{{name: p, bridge: web, host: {first}, interface: vm1}}, \
+             {{name: q, bridge: web, host: gw-c, interface: vm1}}]"
+        );
+        words(&host(&site, &["vm1"]), Duration::ZERO)
+    };
+
+    assert_eq!(split("gw-a"), [("BRIDGE_SPLIT", "bridges/web".to_owned())]);
+    assert_eq!(split("gw-b"), [("CONFIG_WARNING", "bridges/web".to_owned())]);
+}
+
+#[test]
+fn a_native_vlan_without_a_link_is_told_to_get_one() {
+    let shared = host(&SITE.replace("eth1}", "eth1, native: 10}"), &["eth1"]);
+
+    let found = conditions(&shared, Duration::ZERO).remove(0);
+
+    assert_eq!(found.reason, Reason::NotActive);
+    assert!(found.remedy.unwrap().starts_with("Add a VLAN link"));
 }

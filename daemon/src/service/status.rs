@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bridge_model::compile::PeerTable;
+use cluster::api::health;
 use proto::v1;
-use proto::v1::status::Health;
 
 use super::{duration, timestamp};
 use crate::condition::{Condition, Severity, Since};
@@ -27,16 +27,8 @@ pub(crate) fn condition(condition: &Condition, since: &Since, now: Duration) -> 
         object: condition.object.clone(),
         message: condition.message.clone(),
         effect: condition.reason.effect().to_owned(),
-        remedy: condition.reason.remedy().to_owned(),
+        remedy: condition.remedy.as_deref().unwrap_or(condition.reason.remedy()).to_owned(),
         duration: Some(duration(since.age(now, condition))),
-    }
-}
-
-fn health(conditions: &[Condition]) -> Health {
-    match conditions.iter().map(|condition| condition.reason.severity()).max() {
-        None | Some(Severity::Info) => Health::Ok,
-        Some(Severity::Warning) => Health::Degraded,
-        Some(Severity::Error) => Health::Failed,
     }
 }
 
@@ -107,6 +99,8 @@ pub(super) fn status(shared: &Shared) -> v1::Status {
     let conditions = diagnosis::conditions(shared, now);
     let mac_table = mac_table(shared);
     let observed = shared.observed.lock();
+    let conditions: Vec<_> =
+        conditions.iter().map(|c| condition(c, &observed.since, now)).collect();
     let workers: Vec<_> =
         shared.workers.iter().enumerate().map(|at| worker(at, &observed)).collect();
     let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
@@ -119,7 +113,7 @@ pub(super) fn status(shared: &Shared) -> v1::Status {
     bridges.retain(|name| site.topology.bridges.contains_key(*name));
     v1::Status {
         health: health(&conditions).into(),
-        conditions: conditions.iter().map(|c| condition(c, &observed.since, now)).collect(),
+        conditions,
         host: shared.host.name.to_string(),
         version: env!("CARGO_PKG_VERSION").to_owned(),
         start_time: Some(timestamp(shared.clock.started())),

@@ -94,9 +94,11 @@ impl Client {
             .unwrap()
     }
 
-    /// The reasons and objects of all conditions, worst first.
+    /// The reasons and objects of the conditions, worst first, without the warnings about the site:
+    /// many tests add bridges that nothing uses.
     pub(crate) fn conditions(&self) -> Vec<(String, String)> {
-        self.status().conditions.into_iter().map(|c| (c.reason, c.object)).collect()
+        let conditions = self.status().conditions.into_iter();
+        conditions.filter(|c| c.reason != "CONFIG_WARNING").map(|c| (c.reason, c.object)).collect()
     }
 
     pub(crate) fn macs(&self, request: v1::ListMacsRequest) -> v1::ListMacsResponse {

@@ -26,4 +26,5 @@ mod protocols;
 mod restart;
 mod storage;
 mod underlay;
+mod warnings;
 mod wire;

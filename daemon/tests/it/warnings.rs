@@ -1,0 +1,110 @@
+//! What is accepted is shown truly: in the answer, in status and on every member.
+
+use std::fmt::Write as _;
+use std::fs;
+
+use proto::failure::Failure;
+use proto::v1::{self, ErrorReason};
+
+use crate::client::Client;
+use crate::gateway::{Gateway, SITE, enter_new_namespaces, wait_for};
+
+const NULL_INTERFACES: &str =
+    "[interfaces.eth1]\nkind = \"null\"\n[interfaces.vm1]\nkind = \"null\"\n";
+
+fn start(name: &str, node: &str, site: Option<&str>) -> (Gateway, Client) {
+    let mut gateway = Gateway::named(name, node);
+    if let Some(site) = site {
+        fs::write(gateway.site(), site).unwrap();
+    }
+    let client = gateway.start();
+    (gateway, client)
+}
+
+fn apply(client: &Client, text: &str) -> Result<v1::ApplyResponse, Failure> {
+    let request = v1::ApplyRequest { document: text.to_owned(), ..Default::default() };
+    client.apply(request).map_err(|status| Failure::from_status(&status).unwrap())
+}
+
+/// Bridges `t0`, `t1`, ..., each transparent and with one port on `gw-b`.
+fn transparent_on_b(count: usize) -> String {
+    let (mut bridges, mut ports) = (String::new(), String::new());
+    for n in 0..count {
+        write!(bridges, "{{name: t{n}, transparent: true}},").unwrap();
+        write!(ports, "{{name: p{n}, bridge: t{n}, host: gw-b, interface: e{n}}},").unwrap();
+    }
+    format!("hosts: [{{name: gw-a}}, {{name: gw-b}}]\nbridges: [{bridges}]\naccessPorts: [{ports}]")
+}
+
+#[test]
+fn what_check_warns_of_is_in_the_answer_in_status_and_on_the_object() {
+    let (gateway, client) = start("gw-a", NULL_INTERFACES, Some(SITE));
+    let trunk = "trunks: [{name: t1, gatewayBridge: gw, host: gw-a, interface: eth1, allowed: ";
+    for (document, object, message) in [
+        ("accessPorts: [{name: a1, bridge: web}]", "accessPorts/a1", "it is bound to no interface"),
+        (&format!("{trunk}[]}}]"), "trunks/t1", "its `allowed` list is empty"),
+        (&format!("{trunk}[20]}}]"), "vlanLinks/gw/10", "no trunk of gw allows VID 10"),
+    ] {
+        let notes = apply(&client, document).unwrap().notes;
+
+        assert!(notes[0].starts_with(&format!("{object}: {message}")), "{notes:?}");
+        let request = v1::GetResourceRequest { name: object.to_owned() };
+        let resource = client.config(|mut c| async move { c.get_resource(request).await }).unwrap();
+        for conditions in [client.status().conditions, resource.status.unwrap().conditions] {
+            let found = conditions.iter().find(|c| c.object == object).unwrap();
+            assert_eq!(found.reason, "CONFIG_WARNING");
+            assert_eq!(found.severity(), v1::condition::Severity::Info);
+            assert!(found.message.starts_with(message), "{found:?}");
+        }
+        assert_eq!(apply(&client, SITE).unwrap().notes, [""; 0]);
+        assert!(client.status().conditions.iter().all(|c| c.reason != "CONFIG_WARNING"));
+    }
+    gateway.stop();
+}
+
+#[test]
+fn a_change_that_another_host_cannot_run_is_refused() {
+    let (gateway, client) = start("gw-a", NULL_INTERFACES, Some(SITE));
+    let revision = apply(&client, &transparent_on_b(7)).unwrap().revision;
+
+    let failure = apply(&client, &transparent_on_b(8)).unwrap_err();
+
+    assert_eq!(failure.reason, ErrorReason::LimitExceeded);
+    let expected = "hosts/gw-b: it cannot run 8 transparent bridges: a host carries at most 7";
+    assert!(failure.message.starts_with(expected), "{}", failure.message);
+    assert_eq!(client.status().revision, revision);
+    gateway.stop();
+}
+
+#[test]
+fn a_member_that_refuses_a_revision_shows_on_the_others_until_the_site_is_repaired() {
+    enter_new_namespaces();
+    let listen = |port| format!("[cluster]\nlisten = \"127.0.0.1:{port}\"\n");
+    // A site file is not reviewed at the start, so this one gets in.
+    let (a, at_a) = start("gw-a", &listen(7401), Some(&transparent_on_b(8)));
+    let interfaces = (0..8).map(|n| format!("[interfaces.e{n}]\nkind = \"null\"\n"));
+    let (b, at_b) = start("gw-b", &interfaces.chain([listen(7402)]).collect::<String>(), None);
+    at_a.cluster(|mut c| async move { c.init_cluster(v1::InitClusterRequest {}).await }).unwrap();
+    let token = wait_for("a token", || {
+        let role = v1::MemberRole::Host.into();
+        let purpose = Some(v1::create_token_request::Purpose::Join(role));
+        let request = v1::CreateTokenRequest { purpose, ..Default::default() };
+        at_a.cluster(|mut c| async move { c.create_token(request).await }).ok()
+    });
+    let request = v1::JoinClusterRequest { token: token.token, ..Default::default() };
+    at_b.cluster(|mut c| async move { c.join_cluster(request).await }).unwrap();
+
+    let refuses = ("MEMBER_REFUSES".to_owned(), "members/gw-b".to_owned());
+    let says_so =
+        |notes: &[String]| notes.iter().any(|n| n.starts_with("gw-b cannot run revision"));
+    wait_for("the refusal in status", || at_a.conditions().contains(&refuses).then_some(()));
+    wait_for("the refusal in the answer to another change", || {
+        says_so(&apply(&at_a, "bridges: [{name: unrelated}]").ok()?.notes).then_some(())
+    });
+
+    let repaired = wait_for("the repair", || apply(&at_a, "bridges: [{name: t7}]").ok());
+    at_b.wait_programmed(repaired.revision);
+    wait_for("the end of the refusal", || (!at_a.conditions().contains(&refuses)).then_some(()));
+    b.stop();
+    a.stop();
+}
