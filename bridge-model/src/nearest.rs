@@ -11,12 +11,18 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
         return None;
     }
     let given = word.to_lowercase();
+    let given_letters = given.chars().count();
     candidates
         .into_iter()
-        .map(|candidate| (edits(&given, &candidate.to_lowercase()), candidate))
-        .filter(|(edits, candidate)| {
-            let letters = candidate.chars().count().max(given.chars().count());
-            *edits <= (letters / LIKENESS_DIVISOR).max(1)
+        .filter_map(|candidate| {
+            let letters = candidate.chars().count();
+            let allowed = (letters.max(given_letters) / LIKENESS_DIVISOR).max(1);
+            // Each letter of difference in length is an edit, which rules out most candidates cheaply.
+            if letters.abs_diff(given_letters) > allowed {
+                return None;
+            }
+            let edits = edits(&given, &candidate.to_lowercase());
+            (edits <= allowed).then_some((edits, candidate))
         })
         .min_by_key(|(edits, _)| *edits)
         .map(|(_, candidate)| candidate)
@@ -27,10 +33,12 @@ pub fn nearest<'a>(word: &str, candidates: impl IntoIterator<Item = &'a str>) ->
 fn edits(from: &str, to: &str) -> usize {
     let from: Vec<char> = from.chars().collect();
     let to: Vec<char> = to.chars().collect();
-    let mut before: Vec<usize> = Vec::new();
+    let (mut before, mut current) = (Vec::<usize>::new(), Vec::new());
     let mut previous: Vec<usize> = (0..=to.len()).collect();
     for (row, &letter) in from.iter().enumerate() {
-        let mut current = vec![row + 1];
+        current.clear();
+        current.reserve(previous.len());
+        current.push(row + 1);
         for (column, &other) in to.iter().enumerate() {
             let replaced = previous[column] + usize::from(letter != other);
             let mut least = replaced.min(previous[column + 1] + 1).min(current[column] + 1);
@@ -39,7 +47,7 @@ fn edits(from: &str, to: &str) -> usize {
             }
             current.push(least);
         }
-        before = std::mem::replace(&mut previous, current);
+        (before, previous, current) = (previous, current, before);
     }
     previous[to.len()]
 }

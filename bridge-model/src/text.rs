@@ -1,10 +1,19 @@
-//! Text that users wrote: decoding it from a file, and showing it without letting it act on a terminal or a log.
+//! Text that users wrote: decoding it from a file, reading its values in their usual spellings, and showing
+//! it without letting it act on a terminal or a log.
 
 mod decode;
+mod duration;
+mod excerpt;
+mod spelling;
+mod vlan_list;
 
 use std::fmt;
 
 pub use decode::{NotText, decode};
+pub use duration::{BareNumber, InvalidDuration, parse_duration};
+pub use excerpt::Excerpt;
+pub use spelling::{Decimal, is_keyword, parse_bool, parse_number};
+pub use vlan_list::{AllowedVlans, InvalidVlanList};
 
 /// The most characters of one value that a message repeats. Every valid name fits.
 const QUOTE_CHARS_MAX: usize = 80;

@@ -10,6 +10,7 @@ use super::values::{self, Errors};
 use super::{failover, overlay};
 use crate::compile::{MacLimit, OverLimit};
 use crate::nearest::nearest;
+use crate::text::Shortened;
 use crate::topology::{
     AccessPort, Attachment, Binding, Bridge, GatewayBridge, Kind, LacpOptions, Lag, LinkKey,
     MssClamp, NeighborSuppression, ObjectRef, Prune, ReservedPolicy, StaticKey, StaticMac,
@@ -45,12 +46,15 @@ impl<'n> Document<'n> {
             }
         };
         for (place, key, node) in entries {
+            if values::is_full(&document.errors) {
+                return document;
+            }
             if let Some(kind) = Kind::from_collection(key) {
                 document.read_list(kind, node);
                 continue;
             }
             let all: Vec<&str> = Kind::ALL.iter().map(|kind| kind.collection()).collect();
-            let message = format!("a site has no key `{key}`");
+            let message = format!("a site has no key `{}`", Shortened(key));
             let help = match nearest(key, all.iter().copied()) {
                 Some(near) => format!("did you mean `{near}`?"),
                 None => format!("a site has: {}", all.join(", ")),
@@ -92,13 +96,22 @@ impl<'n> Document<'n> {
                     self.insert(kind, item, overlay::tunnel_zone, |t| &mut t.tunnel_zones)
                 }
                 Kind::Tunnel => self.insert(kind, item, overlay::tunnel, |t| &mut t.tunnels),
-                Kind::Failover => failover::read(&mut self.errors, item)
-                    .map(|timers| self.topology.failover = Some(timers)),
+                Kind::Failover => self.set_failover(item),
             };
             if read.is_none() {
                 self.incomplete.insert(kind);
             }
         }
+    }
+
+    fn set_failover(&mut self, node: &Node) -> Option<()> {
+        let timers = failover::read(&mut self.errors, node)?;
+        if self.topology.failover.replace(timers).is_some() {
+            let message = "an earlier document of this file sets `failover` too".to_owned();
+            let help = "remove one of the two".to_owned();
+            self.errors.push(SiteError::at(head(node), "duplicate", message, help));
+        }
+        Some(())
     }
 
     /// Reads one object and puts it into the topology, unless another stands there already.
@@ -132,6 +145,9 @@ impl<'n> Document<'n> {
 
     /// Adds the limits that are not kept, at the places of the objects at fault.
     fn check(&mut self, base: &Topology) {
+        if values::is_full(&self.errors) {
+            return;
+        }
         let whole = base.merge(&self.topology, Prune::Keep);
         for error in whole.check().err().unwrap_or_default() {
             if let TopologyError::Missing { target, .. } = &error

@@ -1,7 +1,5 @@
 //! The `failover` key of a site document.
 
-use std::time::Duration;
-
 use super::node::Node;
 use super::object::Object;
 use super::values::{self, Errors};
@@ -13,7 +11,7 @@ const MULTIPLIER: &str = "multiplier";
 /// Reads the timers; a key that is left out has its default.
 pub(super) fn read(errors: &mut Errors, node: &Node) -> Option<Failover> {
     let mut object = Object::open(errors, node, Kind::Failover.noun())?;
-    let interval = object.optional(INTERVAL, interval);
+    let interval = object.optional(INTERVAL, values::interval);
     let multiplier = object.optional(MULTIPLIER, |errors, node| {
         values::number(errors, node, "a number from 3 to 255")
     });
@@ -28,15 +26,6 @@ pub(super) fn read(errors: &mut Errors, node: &Node) -> Option<Failover> {
     }
     object.close();
     timers.ok()
-}
-
-fn interval(errors: &mut Errors, node: &Node) -> Option<Duration> {
-    let expected = "a duration such as 100ms or 1s";
-    let text = values::scalar(errors, node, expected)?;
-    values::duration(text, &[("ms", 1), ("s", 1000)]).map(Duration::from_millis).or_else(|| {
-        let help = "write whole milliseconds or seconds with their unit: 100ms, 1s";
-        values::refuse(errors, node, format!("{text:?} is not {expected}"), help)
-    })
 }
 
 #[cfg(test)]

@@ -2,8 +2,9 @@
 
 use super::error::SiteError;
 use super::node::{Node, Place, Value};
-use super::values::Errors;
+use super::values::{Errors, is_full};
 use crate::nearest::nearest;
+use crate::text::Shortened;
 
 /// A mapping while it is read.
 pub(super) struct Object<'n, 'e> {
@@ -17,6 +18,9 @@ pub(super) struct Object<'n, 'e> {
 impl<'n, 'e> Object<'n, 'e> {
     /// Begins to read `node`, a `what`, which has to be a mapping.
     pub(super) fn open(errors: &'e mut Errors, node: &'n Node, what: &'static str) -> Option<Self> {
+        if is_full(errors) {
+            return None;
+        }
         let Value::Map(entries) = &node.value else {
             errors.push(SiteError::at(
                 &node.place,
@@ -68,15 +72,23 @@ impl<'n, 'e> Object<'n, 'e> {
 
     /// Ends reading: every key that nobody asked for is an error.
     pub(super) fn close(self) {
-        for (place, key, _) in self.entries {
+        for (place, key, node) in self.entries {
+            if is_full(self.errors) {
+                return;
+            }
             if self.asked.contains(&key.as_str()) {
                 continue;
             }
             let help = match nearest(key, self.asked.iter().copied()) {
                 Some(near) => format!("did you mean `{near}`?"),
+                // In braces, `allowed: 10,20` is a value and then a key without one.
+                None if matches!(node.value, Value::Null) && key.starts_with(char::is_numeric) => {
+                    "between braces a comma ends the value: put quotes around a list such as \"10,20-30\""
+                        .to_owned()
+                }
                 None => format!("{} has: {}", one(self.what), self.asked.join(", ")),
             };
-            let message = format!("{} has no key `{key}`", one(self.what));
+            let message = format!("{} has no key `{}`", one(self.what), Shortened(key));
             self.errors.push(SiteError::at(place, "unknown_key", message, help));
         }
     }

@@ -11,6 +11,7 @@ use ipnet::IpNet;
 use super::node::{Node, Value};
 use super::object::Object;
 use super::values::{self, Errors, Read};
+use crate::text::{Quoted, parse_bool};
 use crate::topology::{
     BfdTimers, Host, IpFamily, Route, Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum,
     UnderlayLink, Vtep,
@@ -42,7 +43,8 @@ pub(super) fn host(o: &mut Object<'_, '_>) -> Option<(Name, Host)> {
 /// One address, or one of each IP version.
 fn vtep(errors: &mut Errors, node: &Node) -> Option<Vtep> {
     let mut vtep = Vtep::default();
-    for (address, item) in one_or_more(errors, node, values::address)? {
+    let items = values::items(node);
+    for (address, item) in values::each(errors, &items, values::address)?.into_iter().zip(&*items) {
         let is_taken = vtep.get(IpFamily::of(&address)).is_some();
         if is_taken {
             let family = IpFamily::of(&address).name();
@@ -58,22 +60,8 @@ fn vtep(errors: &mut Errors, node: &Node) -> Option<Vtep> {
     Some(vtep)
 }
 
-/// A single value, or a list of values; each with its place.
-fn one_or_more<'n, T>(
-    errors: &mut Errors,
-    node: &'n Node,
-    read: Read<T>,
-) -> Option<Vec<(T, &'n Node)>> {
-    let Value::List(items) = &node.value else {
-        return Some(vec![(read(errors, node)?, node)]);
-    };
-    // All of them are read, so that every error is found.
-    let read: Vec<_> = items.iter().map(|item| Some((read(errors, item)?, item))).collect();
-    read.into_iter().collect()
-}
-
 fn values_of<T>(errors: &mut Errors, node: &Node, read: Read<T>) -> Option<Vec<T>> {
-    Some(one_or_more(errors, node, read)?.into_iter().map(|(value, _)| value).collect())
+    values::each(errors, &values::items(node), read)
 }
 
 fn underlay_link(errors: &mut Errors, node: &Node) -> Option<UnderlayLink> {
@@ -103,8 +91,8 @@ fn route(errors: &mut Errors, node: &Node) -> Option<Route> {
 fn prefix(errors: &mut Errors, node: &Node) -> Option<IpNet> {
     let expected = "an address with the length of its prefix";
     let text = values::scalar(errors, node, expected)?;
-    text.parse().ok().or_else(|| {
-        let message = format!("{text:?} is not {expected}");
+    text.trim().parse().ok().or_else(|| {
+        let message = format!("{} is not {expected}", Quoted(text));
         values::refuse(errors, node, message, "write it as 192.0.2.1/24 or 2001:db8::1/64")
     })
 }
@@ -113,8 +101,8 @@ fn prefix(errors: &mut Errors, node: &Node) -> Option<IpNet> {
 fn destination(errors: &mut Errors, node: &Node) -> Option<IpNet> {
     let expected = "a prefix";
     let text = values::scalar(errors, node, expected)?;
-    let Ok(net) = text.parse::<IpNet>() else {
-        let message = format!("{text:?} is not {expected}");
+    let Ok(net) = text.trim().parse::<IpNet>() else {
+        let message = format!("{} is not {expected}", Quoted(text));
         let help = "write it as 198.51.100.0/24; the default route is to 0.0.0.0/0 or ::/0";
         return values::refuse(errors, node, message, help);
     };
@@ -189,7 +177,12 @@ impl From<IpVersion> for Option<IpFamily> {
 fn ip_version(errors: &mut Errors, node: &Node) -> Option<IpVersion> {
     let only = |family: IpFamily| (family.name(), IpVersion::Only(family));
     let words = [("auto", IpVersion::Auto), only(IpFamily::V4), only(IpFamily::V6)];
-    values::word(errors, node, &words)
+    let short =
+        [("4", IpFamily::V4), ("v4", IpFamily::V4), ("6", IpFamily::V6), ("v6", IpFamily::V6)];
+    match short.into_iter().find(|(word, _)| values::is_word(node, word)) {
+        Some((_, family)) => Some(IpVersion::Only(family)),
+        None => values::word(errors, node, &words),
+    }
 }
 
 fn checksum(errors: &mut Errors, node: &Node) -> Option<UdpChecksum> {
@@ -209,7 +202,7 @@ fn udp_port(errors: &mut Errors, node: &Node) -> Option<u16> {
 
 /// A number, or `copy`.
 fn dscp(errors: &mut Errors, node: &Node) -> Option<TunnelDscp> {
-    if matches!(&node.value, Value::Scalar(text) if text == "copy") {
+    if values::is_word(node, "copy") {
         return Some(TunnelDscp::Copy);
     }
     let raw = values::number(errors, node, "a DSCP from 0 to 63, or copy")?;
@@ -234,16 +227,16 @@ impl From<Bfd> for Option<BfdTimers> {
     }
 }
 
-/// `off`, or a mapping in which everything may be left out.
+/// `off`, `on`, or a mapping in which everything may be left out.
 fn bfd(errors: &mut Errors, node: &Node) -> Option<Bfd> {
     if let Value::Scalar(text) = &node.value {
-        // `off` is `false` to some writers of YAML.
-        if matches!(text.as_str(), "off" | "false") {
-            return Some(Bfd::Off);
-        }
-        let message = format!("{text:?} is neither `off` nor a mapping");
-        let help = "write `off`, or {interval: 100ms, multiplier: 3}; {} means these defaults";
-        return values::refuse(errors, node, message, help);
+        let Some(is_on) = parse_bool(text) else {
+            let message = format!("{} is not `on`, `off` or a mapping", Quoted(text));
+            let help =
+                "write `off`, or {interval: 100ms, multiplier: 3}; `on` means these defaults";
+            return values::refuse(errors, node, message, help);
+        };
+        return Some(if is_on { Bfd::On(BfdTimers::default()) } else { Bfd::Off });
     }
     let mut o = Object::open(errors, node, "bfd setting")?;
     let default = BfdTimers::default();
@@ -254,18 +247,11 @@ fn bfd(errors: &mut Errors, node: &Node) -> Option<Bfd> {
 }
 
 fn interval(errors: &mut Errors, node: &Node) -> Option<Duration> {
-    let expected = "a duration such as 100ms or 1s";
-    let text = values::scalar(errors, node, expected)?;
-    let milliseconds = values::duration(text, &[("ms", 1), ("s", 1000), ("m", 60_000)]);
-    let Some(milliseconds) = milliseconds else {
-        let help = "write whole milliseconds or seconds with their unit: 100ms, 1s";
-        return values::refuse(errors, node, format!("{text:?} is not {expected}"), help);
-    };
-    let interval = Duration::from_millis(milliseconds);
+    let interval = values::interval(errors, node)?;
     if (BfdTimers::MIN_INTERVAL..=BfdTimers::MAX_INTERVAL).contains(&interval) {
         return Some(interval);
     }
-    let message = format!("{text} is not an interval of BFD");
+    let message = format!("{interval:?} is not an interval of BFD");
     values::refuse(errors, node, message, "choose 10ms to 60s; the default is 100ms")
 }
 

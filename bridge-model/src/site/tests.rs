@@ -1,5 +1,8 @@
 //! What a site file may say, and what is said about one that is wrong.
 
+mod limits;
+mod spellings;
+
 use super::*;
 use crate::compile::StormLimits;
 
@@ -109,7 +112,7 @@ fn names_that_look_like_something_else_stay_names() {
 fn every_error_is_found_at_once_and_in_order() {
     let text = "\
 bridges:
-- {name: web, vni: 0, ageing: 300}
+- {name: web, vni: 0, ageing: 3x0}
 - {name: db, agieng: 300s}
 - {nam: x}
 colour: red
@@ -254,7 +257,7 @@ fn bad_values_are_named() {
             "2:48 value",
         ),
         (
-            "gatewayBridges: [{name: g}]\ntrunks: [{name: t, gatewayBridge: g, allowed: 10}]",
+            "gatewayBridges: [{name: g}]\ntrunks: [{name: t, gatewayBridge: g, allowed: 1O}]",
             "2:47 value",
         ),
         (
@@ -273,7 +276,7 @@ fn bad_values_are_named() {
         ("bridges: [{name: a}, {name: a}]", "1:23 duplicate"),
         ("bridges: [{name: a, name: b}]", "1:21 syntax"),
         ("bridges: [\n", "1:10 syntax"),
-        ("a: 1\n---\nb: 2\n", "3:1 syntax"),
+        ("hosts: []\n---\n- a\n", "3:1 value"),
     ];
     for (text, expected) in table {
         assert_eq!(places(text), [expected], "{text}");

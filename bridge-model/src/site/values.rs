@@ -1,14 +1,19 @@
 //! Values of fields: from what is written to what it means.
 
+use std::borrow::Cow;
 use std::fmt;
 use std::net::IpAddr;
 use std::num::NonZeroU16;
 use std::str::FromStr;
+use std::time::Duration;
 
-use super::error::SiteError;
+use super::error::{COLLECTED_MAX, SiteError};
 use super::node::{Node, Value};
 use crate::compile::{OverLimit, StormLimits, StormRate};
 use crate::lacp::{Mode, Rate};
+use crate::text::{
+    AllowedVlans, BareNumber, Quoted, is_keyword, parse_bool, parse_duration, parse_number,
+};
 use crate::topology::{
     AdminState, Ageing, RedundancyMode, ReservedPolicy, StormControl, UNLIMITED, VlanSet,
 };
@@ -16,8 +21,19 @@ use crate::types::{IndividualMac, MacAddr, Name, Tpid, VlanId, Vni};
 
 use super::object::Object;
 
+/// A value is split at no more commas than this; the rest then fails as one item.
+const COMMA_ITEMS_MAX: usize = 65_536;
+
+const NO_STORM_CONTROL: StormControl =
+    StormControl { port: StormLimits::NONE, per_vlan: StormLimits::NONE };
+
 /// Errors found so far. Reading goes on after an error, with the value left out.
 pub(super) type Errors = Vec<SiteError>;
+
+/// Whether so much is wrong that reading on would only cost time and memory.
+pub(super) fn is_full(errors: &[SiteError]) -> bool {
+    errors.len() >= COLLECTED_MAX
+}
 
 /// Reads a value, or notes why it cannot be read.
 pub(super) type Read<T> = fn(&mut Errors, &Node) -> Option<T>;
@@ -56,42 +72,59 @@ fn parsed<T: FromStr<Err: fmt::Display>>(
     }
 }
 
+/// Notes that `text`, the value of `node`, is not what was expected.
+pub(super) fn mismatch<T>(
+    errors: &mut Errors,
+    node: &Node,
+    text: &str,
+    expected: &str,
+) -> Option<T> {
+    refuse(
+        errors,
+        node,
+        format!("{} is not {expected}", Quoted(text)),
+        &format!("write {expected}"),
+    )
+}
+
+/// Whether `node` is `keyword`, in any spelling.
+pub(super) fn is_word(node: &Node, keyword: &str) -> bool {
+    matches!(&node.value, Value::Scalar(text) if is_keyword(text, keyword))
+}
+
 pub(super) fn word<T: Copy>(errors: &mut Errors, node: &Node, words: &[(&str, T)]) -> Option<T> {
+    if let Some((_, value)) = words.iter().find(|(word, _)| is_word(node, word)) {
+        return Some(*value);
+    }
     let all: Vec<&str> = words.iter().map(|(word, _)| *word).collect();
     let expected = all.join(" or ");
     let text = scalar(errors, node, &expected)?;
-    if let Some((_, value)) = words.iter().find(|(word, _)| *word == text) {
-        return Some(*value);
-    }
-    refuse(errors, node, format!("{text:?} is not {expected}"), &format!("write {expected}"))
+    mismatch(errors, node, text, &expected)
 }
 
 pub(super) fn number(errors: &mut Errors, node: &Node, expected: &str) -> Option<u64> {
     let text = scalar(errors, node, expected)?;
-    let read = match text.strip_prefix("0x") {
-        Some(digits) => u64::from_str_radix(digits, 16),
-        None => text.parse(),
-    };
-    match read {
-        // `parse` takes a sign, which no number here has.
-        Ok(number) if !text.contains('+') => Some(number),
-        _ => {
-            let message = format!("{text:?} is not {expected}");
-            refuse(errors, node, message, &format!("write {expected}"))
-        }
-    }
+    parse_number(text).or_else(|| mismatch(errors, node, text, expected))
 }
 
 pub(super) fn name(errors: &mut Errors, node: &Node) -> Option<Name> {
-    parsed(errors, node, ("a name", "use letters, digits, '-', '_' and '.'"))
+    let error = match scalar(errors, node, "a name")?.parse::<Name>() {
+        Ok(name) => return Some(name),
+        Err(error) => error,
+    };
+    let help = match error.suggestion() {
+        Some(name) => format!("write {name}; `description` can hold the original name"),
+        None => "use letters, digits, '-', '_' and '.'".to_owned(),
+    };
+    refuse(errors, node, error, &help)
 }
 
 pub(super) fn address(errors: &mut Errors, node: &Node) -> Option<IpAddr> {
     let expected = "an IPv4 or IPv6 address";
     let text = scalar(errors, node, expected)?;
-    text.parse().ok().or_else(|| {
+    text.trim().parse().ok().or_else(|| {
         let help = "write an address such as 192.0.2.1 or 2001:db8::1";
-        refuse(errors, node, format!("{text:?} is not {expected}"), help)
+        refuse(errors, node, format!("{} is not {expected}", Quoted(text)), help)
     })
 }
 
@@ -123,11 +156,8 @@ pub(super) fn vni(errors: &mut Errors, node: &Node) -> Option<Vni> {
 }
 
 pub(super) fn tpid(errors: &mut Errors, node: &Node) -> Option<Tpid> {
-    let raw = number(errors, node, "0x8100 or 0x88a8")?;
-    u16::try_from(raw).ok().and_then(Tpid::from_ether_type).or_else(|| {
-        let message = format!("{raw:#06x} is no tag protocol identifier");
-        refuse(errors, node, message, "write 0x8100 (customer tag) or 0x88a8 (service tag)")
-    })
+    let help = "write 0x8100 (customer tag) or 0x88a8 (service tag)";
+    parsed(errors, node, ("0x8100 or 0x88a8", help))
 }
 
 /// 1 to 4294967295.
@@ -165,7 +195,9 @@ pub(super) fn lacp_rate(errors: &mut Errors, node: &Node) -> Option<Rate> {
 }
 
 pub(super) fn truth(errors: &mut Errors, node: &Node) -> Option<bool> {
-    word(errors, node, &[("true", true), ("false", false)])
+    let expected = "true or false";
+    let text = scalar(errors, node, expected)?;
+    parse_bool(text).or_else(|| mismatch(errors, node, text, expected))
 }
 
 pub(super) fn admin(errors: &mut Errors, node: &Node) -> Option<AdminState> {
@@ -186,28 +218,30 @@ pub(super) fn policy(errors: &mut Errors, node: &Node) -> Option<ReservedPolicy>
     word(errors, node, &policies.map(|policy| (policy.name(), policy)))
 }
 
-/// A duration with its unit: `300s`, `5m`, `2h`, `1d`.
+/// Whole seconds: `300`, `300s`, `5m`.
 pub(super) fn ageing(errors: &mut Errors, node: &Node) -> Option<Ageing> {
-    let expected = "a duration such as 300s or 5m";
-    let text = scalar(errors, node, expected)?;
-    let seconds = duration(text, &[("s", 1), ("m", 60), ("h", 3600), ("d", 86_400)]);
-    let help = "write whole seconds, minutes, hours or days with their unit: 300s, 5m, 2h, 1d";
-    let Some(seconds) = seconds else {
-        return refuse(errors, node, format!("{text:?} is not {expected}"), help);
-    };
-    match Ageing::from_secs(seconds) {
-        Ok(ageing) => Some(ageing),
-        Err(error) => refuse(errors, node, error, "choose 10s to 86400s; the default is 300s"),
+    let help = "choose whole seconds from 10s to 86400s; the default is 300s";
+    let ageing = duration(errors, node, BareNumber::Seconds, help)?;
+    if ageing.subsec_nanos() != 0 {
+        return refuse(errors, node, format!("{ageing:?} is not a whole number of seconds"), help);
     }
+    Ageing::from_secs(ageing.as_secs()).map_or_else(|error| refuse(errors, node, error, help), Some)
 }
 
-/// A whole number with one of `units`, each with what it stands for.
-pub(super) fn duration(text: &str, units: &[(&str, u64)]) -> Option<u64> {
-    units.iter().find_map(|(unit, factor)| {
-        let digits = text.strip_suffix(unit)?;
-        let is_number = !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit());
-        is_number.then(|| digits.parse::<u64>().ok()?.checked_mul(*factor)).flatten()
-    })
+/// A protocol timer in whole milliseconds: `100ms`, `1.5s`. It needs its unit.
+pub(super) fn interval(errors: &mut Errors, node: &Node) -> Option<Duration> {
+    let help = "write whole milliseconds or seconds with their unit: 100ms, 1s";
+    let interval = duration(errors, node, BareNumber::Refused, help)?;
+    if !interval.subsec_nanos().is_multiple_of(1_000_000) {
+        let message = format!("{interval:?} is not a whole number of milliseconds");
+        return refuse(errors, node, message, help);
+    }
+    Some(interval)
+}
+
+fn duration(errors: &mut Errors, node: &Node, bare: BareNumber, help: &str) -> Option<Duration> {
+    let text = scalar(errors, node, "a duration")?;
+    parse_duration(text, bare).map_or_else(|error| refuse(errors, node, error, help), Some)
 }
 
 /// A list whose items are read one by one.
@@ -221,46 +255,75 @@ pub(super) fn list<T>(errors: &mut Errors, node: &Node, read: Read<T>) -> Option
             "write a list: [a, b], or one item per line after '-'",
         );
     };
-    let read: Vec<Option<T>> = items.iter().map(|item| read(errors, item)).collect();
-    read.into_iter().collect()
+    each(errors, items, read)
+}
+
+/// Reads all items, so that every error is found.
+pub(super) fn each<T>(errors: &mut Errors, items: &[Node], read: Read<T>) -> Option<Vec<T>> {
+    let mut values = Vec::new();
+    for item in items {
+        if is_full(errors) {
+            return None;
+        }
+        values.extend(read(errors, item));
+    }
+    (values.len() == items.len()).then_some(values)
+}
+
+/// The items of a list, of one value, or of values between commas as tables print them.
+pub(super) fn items(node: &Node) -> Cow<'_, [Node]> {
+    match &node.value {
+        Value::List(items) => Cow::Borrowed(items),
+        Value::Scalar(text) if text.contains(',') => {
+            let item = |part: &str| Node {
+                place: node.place.clone(),
+                value: Value::Scalar(part.trim().to_owned()),
+            };
+            text.splitn(COMMA_ITEMS_MAX, ',').map(item).collect()
+        }
+        _ => Cow::Borrowed(std::slice::from_ref(node)),
+    }
 }
 
 pub(super) fn names(errors: &mut Errors, node: &Node) -> Option<Vec<Name>> {
-    list(errors, node, name)
+    each(errors, &items(node), name)
 }
 
-/// A list of VIDs and ranges: `[10, "20-30"]`.
+/// The VIDs that a trunk allows: `[10, "20-30"]`, `10,20-30`, `none`. `all` reads as no value, like a key
+/// that is left out.
 pub(super) fn vids(errors: &mut Errors, node: &Node) -> Option<VlanSet> {
-    let ranges = list(errors, node, vid_range)?;
-    let mut set = VlanSet::default();
-    for (first, last) in ranges {
-        set.insert_range(first, last);
-    }
-    Some(set)
-}
-
-fn vid_range(errors: &mut Errors, node: &Node) -> Option<(VlanId, VlanId)> {
-    let Value::Scalar(text) = &node.value else {
-        return vid(errors, node).map(|vid| (vid, vid));
+    let items = match &node.value {
+        Value::List(items) => items.as_slice(),
+        _ => std::slice::from_ref(node),
     };
-    let Some((first, last)) = text.split_once('-') else {
-        return vid(errors, node).map(|vid| (vid, vid));
-    };
-    let read = |text: &str| VlanId::new(text.trim().parse().ok()?).ok();
-    match (read(first), read(last)) {
-        (Some(first), Some(last)) if first <= last => Some((first, last)),
-        _ => {
-            let message = format!("{text:?} is not a range of VLAN ids");
-            refuse(errors, node, message, "write a range as \"20-30\", within 1 to 4094")
+    let help = "write VLAN ids and ranges such as \"10,20-30\", or `all`, or `none`";
+    let mut allowed = Some(VlanSet::default());
+    for item in items {
+        if is_full(errors) {
+            return None;
+        }
+        match (parsed(errors, item, ("VLAN ids", help)), &mut allowed) {
+            (Some(AllowedVlans::Only(more)), Some(set)) => set.add(&more),
+            (Some(AllowedVlans::Linked), _) if items.len() > 1 => {
+                allowed = refuse(errors, item, "`all` cannot be one item among others", help);
+            }
+            _ => allowed = None,
         }
     }
+    allowed
 }
 
 /// Limits of storm control; on a trunk also `perVlan`.
 pub(super) fn storm_on_trunk(errors: &mut Errors, node: &Node) -> Option<StormControl> {
+    if is_unlimited(node) {
+        return Some(NO_STORM_CONTROL);
+    }
     let mut object = Object::open(errors, node, "stormControl")?;
     let port = limits(&mut object, StormLimits::STANDARD);
     let per_vlan = object.optional("perVlan", |errors, node| {
+        if is_unlimited(node) {
+            return Some(StormLimits::NONE);
+        }
         let mut object = Object::open(errors, node, "perVlan")?;
         let limits = limits(&mut object, StormLimits::NONE);
         object.close();
@@ -271,6 +334,9 @@ pub(super) fn storm_on_trunk(errors: &mut Errors, node: &Node) -> Option<StormCo
 }
 
 pub(super) fn storm_on_access(errors: &mut Errors, node: &Node) -> Option<StormControl> {
+    if is_unlimited(node) {
+        return Some(NO_STORM_CONTROL);
+    }
     let mut object = Object::open(errors, node, "stormControl")?;
     let port = limits(&mut object, StormLimits::STANDARD);
     object.close();
@@ -291,10 +357,12 @@ fn limits(object: &mut Object<'_, '_>, standard: StormLimits) -> StormLimits {
 /// A rate, or that there is none.
 #[expect(clippy::option_option, reason = "the outer one is an error, as everywhere here")]
 fn limit(errors: &mut Errors, node: &Node) -> Option<Option<StormRate>> {
-    match &node.value {
-        Value::Scalar(text) if text == UNLIMITED => Some(None),
-        _ => rate(errors, node).map(Some),
-    }
+    if is_unlimited(node) { Some(None) } else { rate(errors, node).map(Some) }
+}
+
+fn is_unlimited(node: &Node) -> bool {
+    // YAML 1.1 tools rewrite `off` as `false`.
+    [UNLIMITED, "off", "false", "disabled"].iter().any(|keyword| is_word(node, keyword))
 }
 
 /// A rate, alone or with its burst.

@@ -11,7 +11,19 @@ use crate::lacp;
 use crate::types::{Name, VlanId};
 use crate::wire::reserved::is_policy_address;
 
-pub(super) type Errors = Vec<TopologyError>;
+/// The errors found so far, up to [`Topology::ERRORS_MAX`].
+#[derive(Default)]
+pub(super) struct Errors(Vec<TopologyError>);
+
+impl Errors {
+    pub(super) fn push(&mut self, error: TopologyError) {
+        self.extend(Some(error));
+    }
+
+    pub(super) fn extend(&mut self, error: Option<TopologyError>) {
+        self.0.extend(error.filter(|_| self.0.len() < Topology::ERRORS_MAX));
+    }
+}
 
 /// The object `id` of `kind`.
 pub(super) fn the(kind: Kind, id: impl fmt::Display) -> ObjectRef {
@@ -19,9 +31,12 @@ pub(super) fn the(kind: Kind, id: impl fmt::Display) -> ObjectRef {
 }
 
 impl Topology {
+    /// The most errors that [`Topology::check`] returns, which bounds its memory.
+    pub const ERRORS_MAX: usize = 100_000;
+
     /// Whether every limit is kept; otherwise all errors, in the order of the site file.
     pub fn check(&self) -> Result<(), Vec<TopologyError>> {
-        let mut errors = Errors::new();
+        let mut errors = Errors::default();
         self.check_addresses(&mut errors);
         self.check_underlay(&mut errors);
         self.check_bridges(&mut errors);
@@ -33,27 +48,27 @@ impl Topology {
         self.check_port_names(&mut errors);
         self.check_static_macs(&mut errors);
         self.check_tunnels(&mut errors);
+        let Errors(mut errors) = errors;
         errors.sort_by(|a, b| a.object().cmp(b.object()));
         if errors.is_empty() { Ok(()) } else { Err(errors) }
     }
 
     /// The objects that name `object`: it cannot be removed while there are any.
     pub fn referrers(&self, object: &ObjectRef) -> Vec<ObjectRef> {
-        let mut referrers: Vec<_> = self
-            .references()
-            .into_iter()
-            .filter(|(_, _, target)| target == object)
-            .map(|(referrer, _, _)| referrer)
-            .collect();
+        let mut referrers = Vec::new();
+        self.visit_references(|referrer, _, target| {
+            if target == *object {
+                referrers.push(referrer);
+            }
+        });
         referrers.dedup();
         referrers
     }
 
     /// Every reference: who refers, by which key, to what.
-    fn references(&self) -> Vec<(ObjectRef, &'static str, ObjectRef)> {
-        let mut all = Vec::new();
+    fn visit_references(&self, mut visit: impl FnMut(ObjectRef, &'static str, ObjectRef)) {
         let mut add = |from: ObjectRef, field, kind, target: &Name| {
-            all.push((from, field, the(kind, target)));
+            visit(from, field, the(kind, target));
         };
         for lag in self.lags.values() {
             for member in &lag.members {
@@ -105,7 +120,6 @@ impl Topology {
                 add(from(), "bridges", Kind::Bridge, bridge);
             }
         }
-        all
     }
 
     pub(super) fn contains(&self, object: &ObjectRef) -> bool {
@@ -126,11 +140,11 @@ impl Topology {
     }
 
     fn check_references(&self, errors: &mut Errors) {
-        for (object, field, target) in self.references() {
+        self.visit_references(|object, field, target| {
             if !self.contains(&target) {
                 errors.push(TopologyError::Missing { object, field, target });
             }
-        }
+        });
     }
 
     fn check_bridges(&self, errors: &mut Errors) {
@@ -205,6 +219,13 @@ impl Topology {
                 None => {}
             }
         }
+        // Of several trunks on one interface, the first stays in the map.
+        let trunks: BTreeMap<&Binding, &TrunkPort> = self
+            .trunks
+            .values()
+            .rev()
+            .filter_map(|trunk| Some((trunk.binding()?, trunk)))
+            .collect();
         for port in self.access_ports.values() {
             let Some(binding) = &port.binding else { continue };
             let object = the(Kind::AccessPort, &port.name);
@@ -213,7 +234,9 @@ impl Topology {
                 continue;
             }
             untagged.insert(binding, object.clone());
-            if let Some((vid, other)) = self.native_on(binding) {
+            if let Some(other) = trunks.get(binding)
+                && let Some(vid) = other.native
+            {
                 errors.push(TopologyError::UntaggedTaken {
                     object,
                     binding: binding.clone(),
@@ -222,11 +245,6 @@ impl Topology {
                 });
             }
         }
-    }
-
-    fn native_on(&self, binding: &Binding) -> Option<(VlanId, &TrunkPort)> {
-        let trunk = self.trunks.values().find(|trunk| trunk.binding() == Some(binding))?;
-        Some((trunk.native?, trunk))
     }
 
     fn check_trunks(&self, errors: &mut Errors) {

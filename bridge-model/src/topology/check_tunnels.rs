@@ -1,6 +1,6 @@
 //! Tunnel zones and tunnels: any two peers have one tunnel, and an IP version for it.
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use super::check::{Errors, the};
 use super::{
@@ -82,17 +82,30 @@ impl Topology {
     fn check_overlaps(&self, errors: &mut Errors) {
         let zones: Vec<(&TunnelZone, BTreeSet<&Name>)> =
             self.tunnel_zones.values().map(|zone| (zone, zone.hosts.iter().collect())).collect();
+        let mut earlier_zones: BTreeMap<&Name, Vec<usize>> = BTreeMap::new();
         for (index, (zone, hosts)) in zones.iter().enumerate() {
-            for (earlier, others) in zones.iter().take(index) {
-                let mut shared = hosts.intersection(others);
-                if let (Some(a), Some(b)) = (shared.next(), shared.next()) {
-                    let error = OverlayError::ZonesOverlap {
+            // A zone that shares two hosts is in two of these lists, so the longest can be left out:
+            // that of a hub, which is in every zone.
+            let mut lists: Vec<_> =
+                hosts.iter().filter_map(|host| earlier_zones.get(host)).collect();
+            lists.sort_by_key(|list| list.len());
+            lists.pop();
+            let mut compared = BTreeSet::new();
+            let candidates =
+                lists.into_iter().flatten().filter(|earlier| compared.insert(**earlier));
+            let overlap =
+                candidates.map(|earlier| &zones[*earlier]).find_map(|(earlier, others)| {
+                    let mut shared = hosts.intersection(others);
+                    let (a, b) = (shared.next()?, shared.next()?);
+                    Some(OverlayError::ZonesOverlap {
                         object: the(Kind::TunnelZone, &zone.name),
                         pair: (the(Kind::Host, a), the(Kind::Host, b)),
                         other: the(Kind::TunnelZone, &earlier.name),
-                    };
-                    errors.push(error.into());
-                }
+                    })
+                });
+            errors.extend(overlap.map(Into::into));
+            for host in hosts {
+                earlier_zones.entry(host).or_default().push(index);
             }
         }
     }

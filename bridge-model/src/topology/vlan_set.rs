@@ -34,7 +34,12 @@ impl VlanSet {
 
     /// Adds every VID from `first` to `last`, both included.
     pub fn insert_range(&mut self, first: VlanId, last: VlanId) {
-        self.extend((first.get()..=last.get()).filter_map(|raw| VlanId::new(raw).ok()));
+        let ((first_word, first_bit), (last_word, last_bit)) = (place(first), place(last));
+        for (index, word) in self.0.iter_mut().enumerate().take(last_word + 1).skip(first_word) {
+            let from_first = if index == first_word { !(first_bit - 1) } else { u64::MAX };
+            let to_last = if index == last_word { last_bit | (last_bit - 1) } else { u64::MAX };
+            *word |= from_first & to_last;
+        }
     }
 
     /// Adds the members of another set.

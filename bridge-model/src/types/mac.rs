@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use crate::text::Quoted;
+
 /// An IEEE 802 MAC address, in the order of transmission.
 #[derive(Clone, Copy, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 #[repr(transparent)]
@@ -68,7 +70,7 @@ impl fmt::Debug for MacAddr {
 
 /// The text is not a MAC address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a MAC address: expected six hexadecimal octets such as 52:54:00:12:34:56")]
+#[error("{} is not a MAC address: expected six hexadecimal octets such as 52:54:00:12:34:56", Quoted(.text))]
 pub struct ParseMacError {
     /// What was read.
     pub text: String,
@@ -77,24 +79,36 @@ pub struct ParseMacError {
 impl FromStr for MacAddr {
     type Err = ParseMacError;
 
-    /// Reads `aa:bb:cc:dd:ee:ff` or `aa-bb-cc-dd-ee-ff`, in either case.
+    /// Reads `52:54:00:0a:bb:cc`, `5254.000a.bbcc` and `525400-0abbcc` with any one of `:`, `-`, `.` or a
+    /// space between the groups, `5254000abbcc`, and BSD's `52:54:0:a:bb:cc`, in either letter case.
     fn from_str(text: &str) -> Result<Self, ParseMacError> {
-        let error = || ParseMacError { text: text.to_owned() };
-        let separator = if text.contains('-') { '-' } else { ':' };
-        let mut octets = [0; 6];
-        let mut parts = text.split(separator);
-        for octet in &mut octets {
-            let part = parts.next().ok_or_else(error)?;
-            if part.len() != 2 || !part.bytes().all(|b| b.is_ascii_hexdigit()) {
-                return Err(error());
-            }
-            *octet = u8::from_str_radix(part, 16).map_err(|_| error())?;
-        }
-        if parts.next().is_some() {
-            return Err(error());
-        }
-        Ok(Self(octets))
+        parse(text.trim()).ok_or_else(|| ParseMacError { text: text.to_owned() })
     }
+}
+
+fn parse(text: &str) -> Option<MacAddr> {
+    const DIGITS: usize = 12;
+    let separator = text.chars().find(|c| matches!(c, ':' | '-' | '.' | ' ')).unwrap_or(':');
+    let groups: Vec<&str> = text.splitn(7, separator).collect();
+    if !matches!(groups.len(), 1 | 2 | 3 | 6) {
+        return None;
+    }
+    let width = DIGITS / groups.len();
+    let is_padded = groups.iter().all(|group| group.len() == width);
+    // If only the last group is short, the address may have been cut off.
+    let is_bsd = separator == ':'
+        && width == 2
+        && groups.iter().take(5).any(|group| group.len() == 1)
+        && groups
+            .iter()
+            .all(|group| group.len() == 1 || (group.len() == 2 && !group.starts_with('0')));
+    let is_hex = groups.iter().all(|group| group.bytes().all(|byte| byte.is_ascii_hexdigit()));
+    if !(is_hex && (is_padded || is_bsd)) {
+        return None;
+    }
+    let append =
+        |word: u64, group: &&str| Some(word << (4 * width) | u64::from_str_radix(group, 16).ok()?);
+    groups.iter().try_fold(0, append).map(MacAddr::from_u64)
 }
 
 /// A MAC address that names one station: the only kind that a MAC table may hold.
@@ -144,14 +158,33 @@ mod tests {
         let mac: MacAddr = "52:54:00:AB:cd:01".parse().unwrap();
         assert_eq!(mac.to_string(), "52:54:00:ab:cd:01");
         assert_eq!(MacAddr::from_u64(mac.to_u64()), mac);
-        assert_eq!("52-54-00-ab-cd-01".parse(), Ok(mac));
+        for text in [
+            "52-54-00-ab-cd-01",
+            "5254.00ab.cd01",
+            "5254-00AB-CD01",
+            "525400-abcd01",
+            "525400abcd01",
+            "52 54 00 AB CD 01 ",
+            "52:54:0:ab:cd:1",
+        ] {
+            assert_eq!(text.parse(), Ok(mac), "{text}");
+        }
     }
 
     #[test]
     fn text_that_is_not_six_octets_is_refused() {
-        for text in
-            ["", "52:54:00:ab:cd", "52:54:00:ab:cd:01:02", "52:54:00:ab:cd:1", "52:54:00:ab:cd:+1"]
-        {
+        for text in [
+            "",
+            "52:54:00:ab:cd",
+            "52:54:00:ab:cd:01:02",
+            "52:54:00:ab:cd:1",
+            "52:54:00:ab:cd:+1",
+            "52:54-00:ab:cd:01",
+            "5254.0ab.cd01",
+            "525400abcd0",
+            "192.168.100.200",
+            "52:54:0:ab:cd:",
+        ] {
             assert_eq!(text.parse::<MacAddr>(), Err(ParseMacError { text: text.to_owned() }));
         }
     }

@@ -9,5 +9,5 @@ mod vni;
 pub use ids::{Epoch, Fid, InterfaceId, MemberId, PeerId, PortId, Revision, SegmentId, UnderlayId};
 pub use mac::{IndividualMac, MacAddr, NotIndividual, ParseMacError};
 pub use name::{InvalidName, Name};
-pub use vlan::{InvalidVlanId, Pcp, Priority, Tpid, VlanId, VlanTag};
+pub use vlan::{InvalidTpid, InvalidVlanId, Pcp, Priority, Tpid, VlanId, VlanTag};
 pub use vni::{InvalidVni, Vni};

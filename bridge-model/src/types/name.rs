@@ -7,6 +7,7 @@ use std::str::FromStr;
 use compact_str::{CompactString, ToCompactString as _, format_compact};
 
 use super::VlanId;
+use crate::text::Quoted;
 
 /// The name of an object: 1 to 63 characters of `a-z A-Z 0-9 - _ .`, starting with a letter or digit.
 ///
@@ -18,11 +19,24 @@ pub struct Name(CompactString);
 /// The text cannot name an object.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{text:?} is not a name: expected 1 to 63 letters, digits, '-', '_' or '.', starting with a letter or digit"
+    "{} is not a name: expected 1 to 63 letters, digits, '-', '_' or '.', starting with a letter or digit",
+    Quoted(.text)
 )]
 pub struct InvalidName {
     /// What was given.
     pub text: String,
+}
+
+impl InvalidName {
+    /// The name that the text becomes with dashes for its other punctuation: `Ethernet1-1` for `Ethernet1/1`.
+    pub fn suggestion(&self) -> Option<Name> {
+        if self.text.len() > Name::MAX_LEN || !self.text.is_ascii() {
+            return None;
+        }
+        let words =
+            self.text.split(|c: char| !c.is_ascii_alphanumeric() && !matches!(c, '_' | '.'));
+        words.filter(|word| !word.is_empty()).collect::<Vec<_>>().join("-").parse().ok()
+    }
 }
 
 impl Name {

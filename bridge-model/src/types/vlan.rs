@@ -2,6 +2,9 @@
 
 use std::fmt;
 use std::num::NonZeroU16;
+use std::str::FromStr;
+
+use crate::text::{Quoted, is_keyword, parse_number};
 
 /// A VLAN identifier (VID) that may name a VLAN: 1 to 4094.
 ///
@@ -93,6 +96,31 @@ impl Tpid {
             0x88a8 => Some(Self::STag),
             _ => None,
         }
+    }
+}
+
+/// The text is not a TPID.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+#[error("{} is not a tag protocol identifier: expected 0x8100 or 0x88a8", Quoted(.text))]
+pub struct InvalidTpid {
+    /// What was read.
+    pub text: String,
+}
+
+impl FromStr for Tpid {
+    type Err = InvalidTpid;
+
+    /// Reads the number, its hexadecimal digits without `0x`, or the name of its standard.
+    fn from_str(text: &str) -> Result<Self, InvalidTpid> {
+        let names = [
+            (Self::CTag, ["8100", "802.1q", "dot1q"]),
+            (Self::STag, ["88a8", "802.1ad", "dot1ad"]),
+        ];
+        let named = names.iter().find(|(_, names)| names.iter().any(|name| is_keyword(text, name)));
+        named
+            .map(|(tpid, _)| *tpid)
+            .or_else(|| Self::from_ether_type(parse_number(text)?.try_into().ok()?))
+            .ok_or_else(|| InvalidTpid { text: text.to_owned() })
     }
 }
 

@@ -202,7 +202,7 @@ const FIELDS: &[Field] = &[
     ),
     optional(
         "trunks.allowed",
-        "VIDs and ranges, such as [10, \"20-30\"]",
+        "VIDs and ranges, such as [10, \"20-30\"] or \"10,20-30\"; all; none",
         "every VID that has a VLAN link",
         "The VIDs that it carries; frames of others are dropped as vlan_unknown.",
     ),

@@ -6,6 +6,7 @@ use super::{Sort, Topic};
 
 const MISTAKES: &[(&str, &str)] = &[
     ("syntax", "The text is neither YAML nor JSON."),
+    ("document_limit", "The text is nested too deeply, or is too large with its aliases expanded."),
     ("unknown_key", "A key is not known. A misspelt key would be ignored silently otherwise."),
     ("missing_key", "A key without default is missing."),
     ("value", "A value is of the wrong kind or out of range."),

@@ -186,7 +186,14 @@ fn every_mistake_that_the_model_names_can_be_explained() {
         include_str!("../../../bridge-model/src/topology/error.rs"),
         include_str!("../../../bridge-model/src/topology/overlay_error.rs"),
     ];
-    let mut codes = BTreeSet::from(["syntax", "unknown_key", "missing_key", "value", "duplicate"]);
+    let mut codes = BTreeSet::from([
+        "syntax",
+        "document_limit",
+        "unknown_key",
+        "missing_key",
+        "value",
+        "duplicate",
+    ]);
     for source in sources {
         let (_, rest) = source.split_once("pub const fn code").unwrap();
         let (body, _) = rest.split_once("\n    }").unwrap();

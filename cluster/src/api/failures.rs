@@ -2,19 +2,21 @@
 
 use bridge_model::site::{SiteError, SiteErrors};
 use bridge_model::types::Revision;
-use proto::failure::{BadField, Failure};
+use proto::failure::{BadField, Failure, MESSAGE_LIMIT, VIOLATION_LIMIT};
 use proto::v1::ErrorReason;
 
-/// The document has mistakes.
+/// The document has mistakes. The message shows as many as fit into an error, and counts the rest.
 pub fn site(errors: &SiteErrors) -> Failure {
     let field = |error: &SiteError| BadField {
         field: format!("{}:{}", error.line, error.column),
         description: format!("{} ({})", error.message, error.help),
     };
-    Failure::new(ErrorReason::SiteInvalid, errors.to_string())
+    let shown = |count| errors.first(count).to_string();
+    let fitting = (2..=VIOLATION_LIMIT).rev().map(shown).find(|text| text.len() <= MESSAGE_LIMIT);
+    Failure::new(ErrorReason::SiteInvalid, fitting.unwrap_or_else(|| shown(1)))
         .with("source", &errors.source_name())
         .with("mistakes", &errors.len())
-        .with_fields(errors.iter().map(field))
+        .with_fields(errors.iter().take(VIOLATION_LIMIT).map(field))
 }
 
 /// There is no such object.

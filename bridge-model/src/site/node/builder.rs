@@ -1,0 +1,287 @@
+//! Builds the tree from the parser's events: aliases, merge keys, and the limits of a document.
+//!
+//! The limits count what aliases stand for, since that is what readers of the tree walk through.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::rc::Rc;
+
+use base64::Engine as _;
+use granit_parser::{Event, ScalarStyle, Tag};
+
+use super::{Node, Place, Value, syntax};
+use crate::site::error::SiteError;
+use crate::text::Shortened;
+
+/// Collections within each other. A site needs six.
+const DEPTH_MAX: usize = 64;
+/// Keys, scalars and collections. 4094 VLANs, each with a bridge and its ports, are some 100,000.
+const VALUES_MAX: usize = 4_000_000;
+/// The text that all aliases together stand for.
+const ALIASED_MIB_MAX: usize = 32;
+/// The same as YAML allows for a key without `?`.
+const KEY_BYTES_MAX: usize = 1024;
+
+type Built<T> = Result<T, Box<SiteError>>;
+type Entry = (Place, String, Node);
+
+/// How large a node is with its aliases expanded.
+#[derive(Clone, Copy)]
+struct Size {
+    values: usize,
+    bytes: usize,
+    depth: usize,
+}
+
+/// A collection whose end has not come yet.
+struct Open {
+    place: Place,
+    anchor: usize,
+    size: Size,
+    content: Content,
+}
+
+enum Content {
+    List(Vec<Node>),
+    Map(Mapping),
+}
+
+#[derive(Default)]
+struct Mapping {
+    entries: Vec<Entry>,
+    /// The values of its merge keys.
+    merged: Vec<Node>,
+    /// The key whose value comes next.
+    key: Option<Key>,
+}
+
+enum Key {
+    Merge,
+    Named(Place, String),
+}
+
+#[derive(Default)]
+pub(super) struct Builder {
+    documents: Vec<Node>,
+    open: Vec<Open>,
+    anchors: BTreeMap<usize, (Value, Size)>,
+    values: usize,
+    aliased_bytes: usize,
+}
+
+impl Builder {
+    pub(super) fn into_documents(self) -> Vec<Node> {
+        self.documents
+    }
+
+    pub(super) fn add(&mut self, event: Event<'_>, place: Place) -> Built<()> {
+        match event {
+            Event::Scalar(text, style, anchor, tag) => {
+                self.scalar(place, text.into_owned(), style, tag.as_deref(), anchor)
+            }
+            Event::SequenceStart(_, anchor, _) => {
+                self.begin(place, anchor, Content::List(Vec::new()))
+            }
+            Event::MappingStart(_, anchor, _) => {
+                self.begin(place, anchor, Content::Map(Mapping::default()))
+            }
+            Event::SequenceEnd | Event::MappingEnd => self.end(),
+            Event::Alias(anchor) => self.alias(place, anchor),
+            _ => Ok(()),
+        }
+    }
+
+    fn scalar(
+        &mut self,
+        place: Place,
+        text: String,
+        style: ScalarStyle,
+        tag: Option<&Tag>,
+        anchor: usize,
+    ) -> Built<()> {
+        // A scalar may be read as a list between commas.
+        let values = 1 + text.matches(',').count();
+        self.count(&place, values)?;
+        let is_tagged = |name: &str| tag.is_some_and(|tag| is_standard_tag(tag, name));
+        let is_plain = style == ScalarStyle::Plain && !is_tagged("str");
+        let mapping = self.mapping_without_key();
+        let is_key = mapping.is_some();
+        if let Some(mapping) = mapping {
+            if text == "<<" && (is_plain || is_tagged("merge")) {
+                mapping.key = Some(Key::Merge);
+                return Ok(());
+            }
+            if is_plain && syntax::opens_comment(&text) {
+                return Err(syntax::foreign_comment(&place));
+            }
+        }
+        let size = Size { values, bytes: text.len(), depth: 0 };
+        let is_null = is_plain && matches!(text.as_str(), "" | "~" | "null" | "Null" | "NULL");
+        let value = if !is_key && (is_null || is_tagged("null")) {
+            Value::Null
+        } else if is_tagged("binary") {
+            Value::Scalar(binary(&place, &text)?)
+        } else {
+            Value::Scalar(text)
+        };
+        self.finish(Node { place, value }, size, anchor)
+    }
+
+    fn mapping_without_key(&mut self) -> Option<&mut Mapping> {
+        match &mut self.open.last_mut()?.content {
+            Content::Map(mapping) if mapping.key.is_none() => Some(mapping),
+            _ => None,
+        }
+    }
+
+    fn begin(&mut self, place: Place, anchor: usize, content: Content) -> Built<()> {
+        self.count(&place, 1)?;
+        if self.open.len() == DEPTH_MAX {
+            return Err(too_deep(&place));
+        }
+        let size = Size { values: 1, bytes: 0, depth: 1 };
+        self.open.push(Open { place, anchor, size, content });
+        Ok(())
+    }
+
+    fn end(&mut self) -> Built<()> {
+        let Some(Open { place, anchor, size, content }) = self.open.pop() else { return Ok(()) };
+        let value = match content {
+            Content::List(mut items) => {
+                items.shrink_to_fit();
+                Value::List(Rc::new(items))
+            }
+            Content::Map(mapping) => Value::Map(Rc::new(self.entries(mapping)?)),
+        };
+        self.finish(Node { place, value }, size, anchor)
+    }
+
+    /// A mapping's own entries, then those that it merges: of equal keys the first wins.
+    fn entries(&mut self, mapping: Mapping) -> Built<Vec<Entry>> {
+        let Mapping { mut entries, merged, .. } = mapping;
+        let mut keys = BTreeSet::new();
+        if let Some((place, key, _)) = entries.iter().find(|(_, key, _)| !keys.insert(key)) {
+            let message = format!("key {} stands twice in one mapping", Shortened(key));
+            return Err(syntax::error(place, message, "remove one of the two"));
+        }
+        let mut inherited = Vec::new();
+        let mut sources: Vec<&Node> = merged.iter().rev().collect();
+        while let Some(source) = sources.pop() {
+            match &source.value {
+                Value::Null => {}
+                Value::List(items) => sources.extend(items.iter().rev()),
+                Value::Map(more) => {
+                    // Counted again, since they are copied.
+                    self.count(&source.place, more.len())?;
+                    inherited.extend(more.iter().filter(|(_, key, _)| keys.insert(key)).cloned());
+                }
+                Value::Scalar(_) => {
+                    let message = "`<<` merges mappings, and this is a single value".to_owned();
+                    return Err(syntax::error(&source.place, message, "write `<<: *anchor`"));
+                }
+            }
+        }
+        entries.append(&mut inherited);
+        entries.shrink_to_fit();
+        Ok(entries)
+    }
+
+    fn alias(&mut self, place: Place, anchor: usize) -> Built<()> {
+        // The parser refuses unknown anchors, so one that is missing here is still open.
+        let Some((value, size)) = self.anchors.get(&anchor).cloned() else {
+            let message = "this alias is inside the value that it stands for".to_owned();
+            return Err(syntax::error(&place, message, "refer to an anchor whose value has ended"));
+        };
+        self.count(&place, size.values)?;
+        if self.open.len() + size.depth > DEPTH_MAX {
+            return Err(too_deep(&place));
+        }
+        self.aliased_bytes += size.bytes;
+        if self.aliased_bytes > ALIASED_MIB_MAX << 20 {
+            let message = format!("aliases stand for more than {ALIASED_MIB_MAX} MiB of text");
+            return Err(over_limit(&place, message, "use fewer aliases of large values"));
+        }
+        self.attach(Node { place, value }, size)
+    }
+
+    fn finish(&mut self, node: Node, size: Size, anchor: usize) -> Built<()> {
+        // The parser numbers anchors from 1.
+        if anchor != 0 {
+            self.anchors.insert(anchor, (node.value.clone(), size));
+        }
+        self.attach(node, size)
+    }
+
+    /// Puts a complete node into the collection that is open.
+    fn attach(&mut self, node: Node, size: Size) -> Built<()> {
+        let Some(parent) = self.open.last_mut() else {
+            self.documents.push(node);
+            return Ok(());
+        };
+        parent.size.values += size.values;
+        parent.size.bytes += size.bytes;
+        parent.size.depth = parent.size.depth.max(size.depth + 1);
+        match &mut parent.content {
+            Content::List(items) => items.push(node),
+            Content::Map(mapping) => match mapping.key.take() {
+                Some(Key::Named(place, key)) => mapping.entries.push((place, key, node)),
+                Some(Key::Merge) => mapping.merged.push(node),
+                None => mapping.key = Some(key(node)?),
+            },
+        }
+        Ok(())
+    }
+
+    fn count(&mut self, place: &Place, values: usize) -> Built<()> {
+        self.values += values;
+        if self.values > VALUES_MAX {
+            let message =
+                format!("the document has more than {VALUES_MAX} values, with aliases expanded");
+            return Err(over_limit(
+                place,
+                message,
+                "look for aliases of aliases, or split the document",
+            ));
+        }
+        Ok(())
+    }
+}
+
+/// Whether `tag` is `!!name`. A lone `!` makes a scalar text, as `!!str` does.
+fn is_standard_tag(tag: &Tag, name: &str) -> bool {
+    tag.suffix_in_namespace("tag:yaml.org,2002:").is_some_and(|suffix| suffix == name)
+        || (name == "str" && tag.original() == "!")
+}
+
+fn key(node: Node) -> Built<Key> {
+    match node.value {
+        Value::Scalar(key) if key.len() <= KEY_BYTES_MAX => Ok(Key::Named(node.place, key)),
+        Value::Scalar(key) => {
+            let message = format!("key {} is longer than {KEY_BYTES_MAX} bytes", Shortened(&key));
+            Err(over_limit(&node.place, message, "look for a missing quote or colon"))
+        }
+        other => {
+            let message = format!("expected a key, found {}", other.what());
+            let help = "write `key: value`; if this is a template's {{ ... }}, render it first";
+            Err(syntax::error(&node.place, message, help))
+        }
+    }
+}
+
+/// The text of a `!!binary` scalar, which is how Python dumps `bytes`.
+fn binary(place: &Place, encoded: &str) -> Built<String> {
+    let encoded: String = encoded.split_whitespace().collect();
+    let bytes = base64::engine::general_purpose::STANDARD.decode(encoded).ok();
+    bytes.and_then(|bytes| String::from_utf8(bytes).ok()).ok_or_else(|| {
+        let message = "this !!binary value is not text in base64".to_owned();
+        syntax::error(place, message, "write the value as plain text")
+    })
+}
+
+pub(super) fn too_deep(place: &Place) -> Box<SiteError> {
+    let message = format!("lists and mappings are nested more than {DEPTH_MAX} deep");
+    over_limit(place, message, "look for brackets that are never closed")
+}
+
+fn over_limit(place: &Place, message: String, help: &str) -> Box<SiteError> {
+    Box::new(SiteError::at(place, "document_limit", message, help.to_owned()))
+}

@@ -1,0 +1,129 @@
+//! What a document costs is linear in its size, and what is said about it is bounded and harmless.
+
+use std::fmt::Write as _;
+
+use super::{accepted, parse, places};
+use crate::site::error::COLLECTED_MAX;
+use crate::text::needs_escape;
+
+/// More than twenty errors with full windows take.
+const SHOWN_BYTES_MAX: usize = 16 << 10;
+
+fn refused(text: &str) -> String {
+    let shown = parse("site", text).unwrap_err().to_string();
+    assert!(shown.len() < SHOWN_BYTES_MAX, "{} bytes", shown.len());
+    shown
+}
+
+#[test]
+fn thousands_of_mistakes_in_one_line_are_counted_and_twenty_shown() {
+    let link = |vid| format!(r#"{{"gateway_bridge": "gw", "vid": {vid}, "bridge": "b"}}"#);
+    let links: Vec<String> = (1..=4094).map(link).collect();
+    let shown = refused(&format!(r#"{{"vlanLinks": [{}]}}"#, links.join(", ")));
+    assert_eq!(shown.matches("  help: ").count(), 20);
+    assert!(shown.contains("did you mean `gatewayBridge`?"), "{shown}");
+    assert!(shown.ends_with("(and 8168 more that are not listed)\n"), "{shown}");
+}
+
+#[test]
+fn reading_stops_at_the_most_mistakes_that_are_collected() {
+    let errors =
+        parse("site", &format!("bridges: [{}]", "1,".repeat(COLLECTED_MAX + 10))).unwrap_err();
+    assert_eq!((errors.len(), errors.is_complete()), (COLLECTED_MAX, false));
+    assert!(errors.to_string().contains("and at least 99980 more"));
+}
+
+#[test]
+fn an_aliased_list_of_missing_names_is_cut_off_too() {
+    let names = (0..500).fold(String::new(), |names, name| names + &format!("b{name},"));
+    let mut text =
+        format!("tunnels:\n- {{name: t, zone: z, remote: 10.1.0.0, bridges: &all [{names}]}}\n");
+    for tunnel in 0..250 {
+        writeln!(text, "- {{name: t{tunnel}, zone: z, remote: 10.0.0.{tunnel}, bridges: *all}}")
+            .unwrap();
+    }
+    let errors = parse("site", &text).unwrap_err();
+    assert!(errors.len() <= COLLECTED_MAX && !errors.is_complete());
+}
+
+#[test]
+fn a_huge_value_is_quoted_in_part_wherever_it_stands() {
+    let huge = "x".repeat(20_000);
+    for object in [
+        "bridges: [{name: @}]",
+        "bridges: [{name: a, vni: @, ageing: @, admin: @, transparent: @}]",
+        "trunks: [{name: t, gatewayBridge: g, allowed: @, tpid: @}]",
+        "staticMacs: [{mac: @}]",
+        "hosts: [{name: h, vtep: @, underlay: [{addresses: @}], routes: [{to: @}]}]",
+        "tunnelZones: [{name: z, kind: gre, bfd: @}]",
+        "? @\n: 1",
+    ] {
+        assert!(refused(&object.replace('@', &huge)).contains("... (20000 bytes)"), "{object}");
+    }
+}
+
+#[test]
+fn each_limit_of_a_document_is_named() {
+    let mut bomb = "a0: &a0 [x, x, x, x, x, x, x, x, x]\n".to_owned();
+    let mut chain = "a0: &a0 []\n".to_owned();
+    for level in 1..100 {
+        let alias = format!("*a{},", level - 1);
+        writeln!(bomb, "a{level}: &a{level} [{}]", alias.repeat(9)).unwrap();
+        writeln!(chain, "a{level}: &a{level} [{alias}]").unwrap();
+    }
+    let aliased = format!("a: &a [{}]\nb: [{}]", "x".repeat(100_000), "*a,".repeat(900));
+    let table = [
+        ("[".repeat(100_000), "nested more than 64 deep"),
+        ("{\"a\":".repeat(100_000), "nested more than 64 deep"),
+        ("- ".repeat(100_000), "nested more than 64 deep"),
+        (chain, "nested more than 64 deep"),
+        (bomb, "more than 4000000 values"),
+        (aliased, "more than 32 MiB of text"),
+    ];
+    for (text, limit) in table {
+        let shown = refused(&text);
+        assert!(shown.contains(limit) && shown.contains("[document_limit]"), "{shown}");
+    }
+    let nested = |depth| places(&("[".repeat(depth) + &"]".repeat(depth)));
+    assert_eq!([nested(64), nested(65)], [["1:1 value"], ["1:65 document_limit"]]);
+}
+
+fn ports_like_the_first(storm_control: &str) -> String {
+    let mut text = format!(
+        "bridges: [{{name: &web web}}]\naccessPorts:\n\
+         - &port {{name: p0, bridge: *web, stormControl: &storm {storm_control}}}\n"
+    );
+    for port in 1..=6000 {
+        writeln!(text, "- {{<<: *port, name: m{port}}}").unwrap();
+        writeln!(text, "- {{name: a{port}, bridge: *web, stormControl: *storm}}").unwrap();
+    }
+    text
+}
+
+#[test]
+fn one_anchor_serves_thousands_of_objects() {
+    let ports = accepted(&ports_like_the_first("{broadcast: 7}")).access_ports;
+    assert_eq!(ports.len(), 12_001);
+    let rates = ports.values().map(|port| port.storm_control.port.broadcast.unwrap());
+    assert!(rates.into_iter().all(|rate| rate.frames_per_second == 7));
+}
+
+#[test]
+fn a_mistake_in_an_anchor_is_one_mistake() {
+    assert_eq!(places(&ports_like_the_first("{broadcats: 7}")), ["3:56 unknown_key"]);
+}
+
+#[test]
+fn keys_values_and_file_names_cannot_act_on_a_terminal() {
+    for text in [
+        r#""k\e[31m\nx": 1"#,
+        r#"bridges: [{name: "a\e[2J", "\u202ex": 1}]"#,
+        r#"{"\e": 1, "\e": 2}"#,
+        "bridges: [{name: \u{202e}bew}] # \u{2066}",
+        "a: \u{1b}[31m",
+    ] {
+        let shown = parse("si\u{1b}te", text).unwrap_err().to_string();
+        assert!(!shown.replace('\n', "").contains(needs_escape), "{shown:?}");
+    }
+    assert!(refused(r#""k\e[31m\nx": 1"#).contains(r"has no key `k\u{1b}[31m\nx`"));
+}

@@ -1,0 +1,119 @@
+//! Files as people type them give the site of the clean file, or an error that names the cause.
+
+use super::{WHOLE, accepted, parse, places};
+
+/// A site in which `part` is laid into one object of a kind.
+fn site(kind: &str, part: &str) -> String {
+    let object = match kind {
+        "trunks" => "name: t, gatewayBridge: g",
+        "accessPorts" => "name: p, bridge: b",
+        "staticMacs" => "bridge: b, port: q",
+        "tunnelZones" => "name: z, kind: vxlan",
+        _ => "name: x",
+    };
+    format!(
+        "hosts: [{{name: h, vtep: 192.0.2.1}}, {{name: i, vtep: 192.0.2.2}}]\nbridges: [{{name: b}}]\n\
+         gatewayBridges: [{{name: g}}]\naccessPorts: [{{name: q, bridge: b}}]\n\
+         ---\n{kind}: [{{{object}, {part}}}]\n"
+    )
+}
+
+#[test]
+fn every_usual_spelling_gives_the_site_of_the_clean_one() {
+    let unlimited =
+        "stormControl: {broadcast: unlimited, multicast: unlimited, unknownUnicast: unlimited}";
+    let table: &[(&str, &str, &[&str])] = &[
+        ("trunks", r#"allowed: [10, "20-30"]"#, &[r#"allowed: "10,20-30""#, "allowed: [10 20-30]"]),
+        ("trunks", "allowed: [10]", &["allowed: 10"]),
+        ("trunks", "allowed: []", &["allowed: none", "allowed: None"]),
+        ("trunks", "", &["allowed: all", "allowed: [ALL]", "allowed: linked", "tpid: 8100"]),
+        ("trunks", "tpid: 0x88a8", &["tpid: 88A8", "tpid: 34984", "tpid: 802.1ad"]),
+        ("trunks", unlimited, &["stormControl: unlimited", "stormControl: Off"]),
+        ("accessPorts", unlimited, &["stormControl: Unlimited"]),
+        ("staticMacs", "mac: 52:54:00:11:22:33", &["mac: 5254.0011.2233", "mac: 525400112233"]),
+        ("bridges", "mssClamp: true", &["mssClamp: True", "mssClamp: yes", "mssClamp: 'on'"]),
+        ("bridges", "admin: down", &["admin: Down"]),
+        ("bridges", "ageing: 90s", &["ageing: 90", "ageing: 1m30s", "ageing: 1.5 min"]),
+        ("bridges", "macLimit: 1000000", &["macLimit: 1_000_000", "macLimit: 1e+06"]),
+        ("gatewayBridges", "mode: stp-transparent", &["mode: STP_TRANSPARENT"]),
+        ("hosts", "vtep: [192.0.2.9, '2001:db8::9']", &["vtep: '192.0.2.9,2001:DB8::9'"]),
+        ("tunnelZones", "hosts: [h, i]", &["hosts: 'h, i'"]),
+        ("tunnelZones", "ipVersion: ipv4, dscp: copy", &["ipVersion: 4, dscp: COPY"]),
+        ("tunnelZones", "bfd: off", &["bfd: False", "bfd: disabled"]),
+        ("tunnelZones", "bfd: {}", &["bfd: on", "bfd: {interval: 0.1s}"]),
+    ];
+    for (kind, clean, typed) in table {
+        for typed in *typed {
+            assert_eq!(accepted(&site(kind, typed)), accepted(&site(kind, clean)), "{typed}");
+        }
+    }
+}
+
+#[test]
+fn what_is_ambiguous_or_wrong_is_refused_with_its_cause() {
+    let table = [
+        (site("trunks", "allowed: ''"), "write `all` or `none`"),
+        (site("trunks", "allowed: 10,20-30"), "put quotes around a list"),
+        (site("trunks", "allowed: [all, 10]"), "`all` cannot be one item"),
+        (site("trunks", "tpid: 9100"), r#""9100" is not a tag protocol identifier"#),
+        (site("bridges", "ageing: 10.5s"), "not a whole number of seconds"),
+        (site("bridges", "macLimit: 1.000"), r#""1.000" is not a number"#),
+        (site("tunnelZones", "bfd: {interval: 50}"), "50 has no unit"),
+        ("bridges: [{name: Ethernet1/1}]".to_owned(), "write Ethernet1-1;"),
+        ("bridges:\n\t- name: a".to_owned(), "indent with spaces"),
+        ("bridges: [{name: {{ name }}}]".to_owned(), "render it first"),
+        ("bridges: &a [*a]".to_owned(), "inside the value that it stands for"),
+        ("bridges: [{name: a}]\n\0\0\0".to_owned(), "\\u{0}"),
+    ];
+    for (text, cause) in table {
+        let errors = parse("site", &text).unwrap_err().to_string();
+        assert!(errors.contains(cause), "{text}\n{errors}");
+    }
+}
+
+#[test]
+fn a_comment_in_json_is_pointed_at() {
+    for (text, place) in [
+        ("// site\n{\"bridges\": [\n{\"name\": \"db\"}]}", "1:1 syntax"),
+        ("{\"bridges\": [\n{\"name\": \"db\"} /* a */\n]}", "2:16 syntax"),
+        ("{ // a\n\"bridges\": []}", "1:3 syntax"),
+    ] {
+        assert_eq!(places(text), [place], "{text}");
+        assert!(parse("site", text).unwrap_err().to_string().contains("no comments with //"));
+    }
+}
+
+#[test]
+fn line_ends_and_a_byte_order_mark_change_nothing() {
+    for text in [WHOLE.replace('\n', "\r\n"), WHOLE.replace('\n', "\r"), format!("\u{feff}{WHOLE}")]
+    {
+        assert_eq!(accepted(&text), accepted(WHOLE));
+    }
+    let errors = parse("site", "\u{feff}# é\r\nbridge: []\r\n").unwrap_err().to_string();
+    assert!(errors.contains("\n2 | bridge: []\n  | ^^^^^^\n"), "{errors}");
+}
+
+#[test]
+fn several_documents_are_one_site() {
+    let text = "---\naccessPorts: [{name: p, bridge: b}]\n---\n---\nbridges: [{name: a}]\n...\n\
+                ---\nbridges: [{name: b}]\n---\n";
+    let clean = "bridges: [{name: a}, {name: b}]\naccessPorts: [{name: p, bridge: b}]";
+    assert_eq!(accepted(text), accepted(clean));
+    assert_eq!(places("bridges: [{name: a}]\n---\nbridges: [{name: a}]"), ["3:12 duplicate"]);
+    assert_eq!(places("failover: {}\n---\nfailover: {}"), ["3:11 duplicate"]);
+}
+
+#[test]
+fn own_keys_win_over_merged_ones_and_earlier_over_later() {
+    let text = "bridges:\n- &a {name: a, ageing: 10s}\n- &b {name: b, ageing: 20s, macLimit: 2}\n\
+                - {<<: [*a, *b], name: c}";
+    let clean = accepted("bridges: [{name: c, ageing: 10s, macLimit: 2}]");
+    assert_eq!(accepted(text).bridges["c"], clean.bridges["c"]);
+}
+
+#[test]
+fn standard_tags_have_their_meaning() {
+    let text =
+        "bridges: [{name: !!str null, vni: !!null x}, {name: !!binary d2Vi}, {name: ! NULL}]";
+    assert_eq!(accepted(text), accepted("bridges: [{name: 'null'}, {name: web}, {name: 'NULL'}]"));
+}

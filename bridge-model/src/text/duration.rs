@@ -1,0 +1,121 @@
+//! Durations as people write them.
+
+use std::time::Duration;
+
+use super::{Decimal, Quoted};
+
+const SECOND: u64 = 1_000_000_000;
+
+/// The names of each unit, and its nanoseconds.
+const UNITS: [(&[&str], u64); 7] = [
+    (&["us", "µs", "μs", "usec", "microsecond", "microseconds"], 1000),
+    (&["ms", "msec", "msecs", "millisecond", "milliseconds"], 1_000_000),
+    (&["s", "sec", "secs", "second", "seconds"], SECOND),
+    (&["m", "min", "mins", "minute", "minutes"], 60 * SECOND),
+    (&["h", "hr", "hrs", "hour", "hours"], 3600 * SECOND),
+    (&["d", "day", "days"], 86_400 * SECOND),
+    (&["w", "week", "weeks"], 7 * 86_400 * SECOND),
+];
+
+/// More than any duration needs.
+const BYTES_MAX: usize = 100;
+
+/// What a number without a unit means.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum BareNumber {
+    /// Seconds.
+    Seconds,
+    /// Nothing: for timers that other products give in milliseconds.
+    Refused,
+}
+
+/// The text is not a duration.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidDuration {
+    /// A number alone, where [`BareNumber::Refused`] applies.
+    #[error("{number} has no unit: write {number}ms or {number}s")]
+    NoUnit {
+        /// What was read.
+        number: String,
+    },
+    /// Anything else.
+    #[error("{} is not a duration such as 100ms, 30s, 5m or 1h30m", Quoted(.text))]
+    Malformed {
+        /// What was read.
+        text: String,
+    },
+}
+
+/// Reads `300s`, `5 min`, `1.5h`, `1h30m` or ISO 8601's `PT5M`, in any letter case.
+pub fn parse_duration(text: &str, bare: BareNumber) -> Result<Duration, InvalidDuration> {
+    let malformed = || InvalidDuration::Malformed { text: text.to_owned() };
+    if text.len() > BYTES_MAX {
+        return Err(malformed());
+    }
+    let lower = text.trim().to_lowercase();
+    let nanos = match (Decimal::parse(&lower), bare) {
+        (Some(seconds), BareNumber::Seconds) => seconds.times(SECOND),
+        (Some(_), BareNumber::Refused) => return Err(InvalidDuration::NoUnit { number: lower }),
+        (None, _) => sum(lower.strip_prefix("pt").unwrap_or(&lower)),
+    };
+    nanos.and_then(|nanos| nanos.try_into().ok()).map(Duration::from_nanos).ok_or_else(malformed)
+}
+
+/// The nanoseconds of one or more numbers with their units, larger units first.
+fn sum(mut rest: &str) -> Option<u128> {
+    let (mut total, mut previous_unit) = (0_u128, u64::MAX);
+    loop {
+        let (number, after) = rest.split_at(rest.find(char::is_alphabetic)?);
+        let (name, after) =
+            after.split_at(after.find(|c: char| !c.is_alphabetic()).unwrap_or(after.len()));
+        let &(_, unit) =
+            UNITS.iter().find(|(names, unit)| names.contains(&name) && *unit < previous_unit)?;
+        total = total.checked_add(Decimal::parse(number.trim())?.times(unit)?)?;
+        if after.is_empty() {
+            return Some(total);
+        }
+        (rest, previous_unit) = (after, unit);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_usual_spelling_gives_the_same_duration() {
+        for text in [
+            "5400",
+            "5400s",
+            "5400.000s",
+            "5400 Seconds",
+            "90m",
+            "90M",
+            "90 min",
+            "1.5h",
+            "1h30m",
+            "1h 30m 0s",
+            "PT1H30M",
+            "5400000ms",
+            ".0625d",
+        ] {
+            assert_eq!(
+                parse_duration(text, BareNumber::Seconds),
+                Ok(Duration::from_secs(5400)),
+                "{text}"
+            );
+        }
+    }
+
+    #[test]
+    fn what_is_ambiguous_or_malformed_is_refused() {
+        for text in
+            ["", "s", "-1s", "1h30", "1s1s", "1,5h", "1y", "P1M", "1.2.3s", "99999999999999d"]
+        {
+            let error = InvalidDuration::Malformed { text: text.to_owned() };
+            assert_eq!(parse_duration(text, BareNumber::Seconds), Err(error));
+        }
+        let error = parse_duration("100", BareNumber::Refused).unwrap_err();
+        assert_eq!(error.to_string(), "100 has no unit: write 100ms or 100s");
+    }
+}

@@ -1,0 +1,111 @@
+//! VLAN lists as switches print them.
+
+use std::str::FromStr;
+
+use super::{Quoted, is_keyword, parse_number};
+use crate::topology::VlanSet;
+use crate::types::VlanId;
+
+/// The VLANs that a trunk allows.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum AllowedVlans {
+    /// `all` or `linked`: every VLAN that has a link, as `all` on a switch is every VLAN that exists.
+    Linked,
+    /// These; `none` is the empty set.
+    Only(VlanSet),
+}
+
+/// The text is not a VLAN list.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum InvalidVlanList {
+    /// It is blank, which could mean all or none.
+    #[error("the VLAN list is blank: write `all` or `none`")]
+    Blank,
+    /// One of its items is wrong.
+    #[error("{} is not a VLAN id from 1 to 4094, or a rising range of them", Quoted(.0))]
+    Item(String),
+}
+
+impl FromStr for AllowedVlans {
+    type Err = InvalidVlanList;
+
+    /// Reads VIDs and ranges between commas, semicolons or spaces: `10,20-30`, `10 20 to 30`.
+    fn from_str(text: &str) -> Result<Self, InvalidVlanList> {
+        let mut set = VlanSet::default();
+        if is_keyword(text, "all") || is_keyword(text, "linked") {
+            return Ok(Self::Linked);
+        }
+        if is_keyword(text, "none") {
+            return Ok(Self::Only(set));
+        }
+        for item in text.split([',', ';']) {
+            add_item(&mut set, item)
+                .ok_or_else(|| InvalidVlanList::Item(item.trim().to_owned()))?;
+        }
+        if set.is_empty() { Err(InvalidVlanList::Blank) } else { Ok(Self::Only(set)) }
+    }
+}
+
+/// Adds what stands between two commas.
+fn add_item(set: &mut VlanSet, item: &str) -> Option<()> {
+    let spaced = item.to_ascii_lowercase().replace(['-', '–'], " to ").replace("..", " to ");
+    let vid = |word: &str| VlanId::new(parse_number(word)?.try_into().ok()?).ok();
+    let mut words = spaced.split_whitespace().peekable();
+    while let Some(word) = words.next() {
+        let first = vid(word)?;
+        let last = if words.next_if_eq(&"to").is_some() { vid(words.next()?)? } else { first };
+        if last < first {
+            return None;
+        }
+        set.insert_range(first, last);
+    }
+    Some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn listed(text: &str) -> String {
+        match text.parse() {
+            Ok(AllowedVlans::Only(set)) => set.to_string(),
+            other => panic!("{text}: {other:?}"),
+        }
+    }
+
+    #[test]
+    fn lists_of_every_vendor_give_the_same_set() {
+        for text in [
+            "10,20-30",
+            "10, 20 - 30,",
+            "10 20 to 30",
+            "10;20..30",
+            "10,\n 20–30",
+            "20-25,10,0xa,24-30",
+        ] {
+            assert_eq!(listed(text), "10,20-30");
+        }
+        assert_eq!(listed("NONE"), "");
+        assert_eq!("ALL".parse(), Ok(AllowedVlans::Linked));
+    }
+
+    #[test]
+    fn ranges_are_exact_at_the_edges_of_words() {
+        let edges = [1, 62, 63, 64, 65, 127, 128, 4093, 4094];
+        for (first, last) in edges.iter().flat_map(|first| edges.map(|last| (*first, last))) {
+            if first < last {
+                let range = format!("{first}-{last}");
+                assert_eq!(listed(&range), range);
+            }
+        }
+    }
+
+    #[test]
+    fn the_wrong_item_is_named() {
+        for item in ["0", "4095", "30-20", "20-", "-20", "1-2-3", "10.20", "all", "add 10"] {
+            let error = InvalidVlanList::Item(item.to_owned());
+            assert_eq!(format!("5, {item},6").parse::<AllowedVlans>(), Err(error));
+        }
+        assert_eq!(" , ".parse::<AllowedVlans>(), Err(InvalidVlanList::Blank));
+    }
+}
