@@ -1,9 +1,10 @@
 //! The node file and the host it is for.
 
-use std::fs;
-use std::io;
+use std::fs::File;
+use std::io::{self, Read as _};
 use std::path::Path;
 
+use bridge_model::text;
 use pmd_config::check::{Report, check};
 use pmd_config::node::{Interface, Kind, NodeFile};
 use pmd_config::probe::{Environment, Host, Root};
@@ -16,7 +17,7 @@ use crate::exit::{Ending, Exit};
 /// # Errors
 /// It is not there, cannot be read, or says something wrong.
 pub fn read(path: &Path) -> Result<NodeFile, Ending> {
-    let text = fs::read_to_string(path).map_err(|error| {
+    let text = read_text(path).map_err(|error| {
         let exit = match error.kind() {
             io::ErrorKind::NotFound => Exit::NotFound,
             io::ErrorKind::PermissionDenied => Exit::Denied,
@@ -29,6 +30,16 @@ pub fn read(path: &Path) -> Result<NodeFile, Ending> {
     })?;
     NodeFile::parse(&path.display().to_string(), &text)
         .map_err(|errors| Ending::new(Exit::Invalid, &errors))
+}
+
+fn read_text(path: &Path) -> io::Result<String> {
+    let mut bytes = Vec::new();
+    File::open(path)?.take(NodeFile::MAX_BYTES as u64 + 1).read_to_end(&mut bytes)?;
+    let invalid = |why: String| io::Error::new(io::ErrorKind::InvalidData, why);
+    if bytes.len() > NodeFile::MAX_BYTES {
+        return Err(invalid(format!("it is longer than {} KiB", NodeFile::MAX_BYTES >> 10)));
+    }
+    text::decode(&bytes).map_err(|error| invalid(error.to_string()))
 }
 
 /// What only the environment of this process knows.

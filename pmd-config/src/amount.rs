@@ -3,6 +3,8 @@
 use std::fmt;
 use std::str::FromStr;
 
+use bridge_model::text::{Decimal, Quoted};
+
 /// An amount of memory in octets; text form `512MiB`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash, serde::Serialize)]
 #[serde(transparent)]
@@ -17,15 +19,15 @@ pub enum ParseOctetsError {
         /// What was read.
         text: String,
     },
-    /// Not `KiB`, `MiB` or `GiB`.
-    #[error("{unit:?} is not a unit of memory: expected KiB, MiB or GiB")]
+    /// No known unit.
+    #[error("{} is not a unit of memory: expected KiB, MiB, GiB or TiB", Quoted(.unit))]
     Unit {
         /// What follows the digits.
         unit: String,
     },
-    /// Nothing that starts with a digit, or more than 64 bits hold.
+    /// No number, or more than 64 bits hold.
     #[error(
-        "{text:?} is not an amount of memory: expected a whole number and a unit, such as \"512MiB\""
+        "{} is not an amount of memory: expected a number and a unit, such as \"512MiB\" or \"1.5GiB\"", Quoted(.text)
     )]
     Number {
         /// What was read.
@@ -48,23 +50,23 @@ impl Octets {
 impl FromStr for Octets {
     type Err = ParseOctetsError;
 
+    /// Reads `512MiB`, `1.5 GiB`, `2G`, `2GB` or `2Gi`, in any letter case. All units are powers of 1024, as
+    /// for the kernel's huge pages.
     fn from_str(text: &str) -> Result<Self, ParseOctetsError> {
         let text = text.trim();
         let wrong = || ParseOctetsError::Number { text: text.to_owned() };
-        let end = text.find(|c: char| !c.is_ascii_digit()).unwrap_or(text.len());
-        let (digits, unit) = text.split_at(end);
-        if digits.is_empty() {
-            return Err(wrong());
-        }
-        let shift = match unit.trim_start() {
+        let (number, unit) = text.split_at(text.find(char::is_alphabetic).unwrap_or(text.len()));
+        let number = Decimal::parse(number.trim_end()).ok_or_else(wrong)?;
+        let shift = match unit.to_ascii_lowercase().as_str() {
             "" => return Err(ParseOctetsError::NoUnit { text: text.to_owned() }),
-            "KiB" => 10,
-            "MiB" => 20,
-            "GiB" => 30,
-            unit => return Err(ParseOctetsError::Unit { unit: unit.to_owned() }),
+            "b" | "bytes" => 0,
+            "k" | "ki" | "kb" | "kib" => 10,
+            "m" | "mi" | "mb" | "mib" => 20,
+            "g" | "gi" | "gb" | "gib" => 30,
+            "t" | "ti" | "tb" | "tib" => 40,
+            _ => return Err(ParseOctetsError::Unit { unit: unit.to_owned() }),
         };
-        let number: u64 = digits.parse().map_err(|_| wrong())?;
-        number.checked_mul(1 << shift).map(Self).ok_or_else(wrong)
+        number.times(1 << shift).and_then(|bytes| bytes.try_into().ok()).map(Self).ok_or_else(wrong)
     }
 }
 
@@ -96,10 +98,12 @@ mod tests {
         assert_eq!("2 GiB".parse(), Ok(Octets::mib(2048)));
         assert_eq!("512KiB".parse(), Ok(Octets(512 << 10)));
         refused("512", "\"512\" has no unit: write \"512MiB\" or \"512GiB\"");
-        refused("512MB", "\"MB\" is not a unit of memory: expected KiB, MiB or GiB");
-        refused("1.5GiB", "\".5GiB\" is not a unit of memory: expected KiB, MiB or GiB");
-        let expected =
-            "is not an amount of memory: expected a whole number and a unit, such as \"512MiB\"";
+        for text in ["1.5GiB", "1.5g", "1.5 GB", "1536M", "1536Mi", "1_536mb", "1610612736B"] {
+            assert_eq!(text.parse(), Ok(Octets::mib(1536)), "{text}");
+        }
+        refused("512MHz", "\"MHz\" is not a unit of memory: expected KiB, MiB, GiB or TiB");
+        let expected = "is not an amount of memory: expected a number and a unit, such as \"512MiB\" or \"1.5GiB\"";
+        refused("1,5GiB", &format!("\"1,5GiB\" {expected}"));
         refused("lots", &format!("\"lots\" {expected}"));
         refused("-1MiB", &format!("\"-1MiB\" {expected}"));
         refused("99999999999GiB", &format!("\"99999999999GiB\" {expected}"));

@@ -4,6 +4,8 @@ use std::collections::BTreeSet;
 use std::fmt;
 use std::str::FromStr;
 
+use bridge_model::text::Quoted;
+
 /// A set of CPU numbers as the kernel counts them.
 ///
 /// Text form: `2,4-7`, which is also what sysfs prints. Masks are not accepted: nobody reads them
@@ -16,13 +18,13 @@ pub struct CpuSet(BTreeSet<u32>);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseCpuSetError {
     /// A hexadecimal mask.
-    #[error("{text:?} is a mask: expected a list of CPU numbers such as \"2,4-7\"")]
+    #[error("{} is a mask: expected a list of CPU numbers such as \"2,4-7\"", Quoted(.text))]
     Mask {
         /// What was read.
         text: String,
     },
     /// One element is neither a number nor a range.
-    #[error("{part:?} is not a CPU number or a range: expected a list such as \"2,4-7\"")]
+    #[error("{} is not a CPU number or a range: expected a list such as \"2,4-7\"", Quoted(.part))]
     Part {
         /// The element.
         part: String,
@@ -132,6 +134,14 @@ fn range(part: &str) -> Result<(u32, u32), ParseCpuSetError> {
     }
 }
 
+/// What stands between two commas: one range, or several between spaces as systemd writes them.
+fn ranges(part: &str) -> Result<Vec<(u32, u32)>, ParseCpuSetError> {
+    range(part).map(|range| vec![range]).or_else(|error| {
+        let spaced: Option<Vec<_>> = part.split_whitespace().map(|word| range(word).ok()).collect();
+        spaced.filter(|ranges| !ranges.is_empty()).ok_or(error)
+    })
+}
+
 impl FromStr for CpuSet {
     type Err = ParseCpuSetError;
 
@@ -145,8 +155,7 @@ impl FromStr for CpuSet {
         }
         let mut set = BTreeSet::new();
         for part in trimmed.split(',') {
-            let (first, last) = range(part.trim())?;
-            for cpu in first..=last {
+            for cpu in ranges(part.trim())?.into_iter().flat_map(|(first, last)| first..=last) {
                 if !set.insert(cpu) {
                     return Err(ParseCpuSetError::Twice { cpu });
                 }

@@ -3,6 +3,8 @@
 use std::fmt;
 use std::ops::Range;
 
+use bridge_model::text::{Escaped, Excerpt};
+
 /// One thing that is wrong with a node file.
 ///
 /// Displayed as `file:line:column: message`, the line with the place marked, and what to do.
@@ -16,7 +18,7 @@ pub struct NodeError {
     pub column: usize,
     /// The place in the text, in octets.
     pub span: Range<usize>,
-    /// The line's text.
+    /// The line, and below it the place marked.
     pub excerpt: String,
     /// What is wrong: names the key and the value.
     pub message: String,
@@ -29,53 +31,42 @@ impl NodeError {
         source_name: &str,
         text: &str,
         span: Range<usize>,
-        message: String,
-        help: String,
+        message: &str,
+        help: &str,
     ) -> Self {
-        let at = floor_boundary(text, span.start);
-        let start = text[..at].rfind('\n').map_or(0, |newline| newline + 1);
-        let excerpt = text[start..].lines().next().unwrap_or_default().to_owned();
+        let before = &text[..text.floor_char_boundary(span.start)];
+        let line = before.matches('\n').count() + 1;
         Self {
-            source_name: source_name.to_owned(),
-            line: text[..at].matches('\n').count() + 1,
-            column: text[start..at].chars().count() + 1,
+            source_name: Escaped(source_name).to_string(),
+            line,
+            column: before.chars().rev().take_while(|c| *c != '\n').count() + 1,
+            excerpt: Excerpt { text, span: span.clone(), line }.to_string(),
             span,
-            excerpt,
-            message,
-            help,
+            message: Escaped(message).to_string(),
+            help: Escaped(help).to_string(),
         }
     }
 }
 
-/// The largest character boundary at or below `at`.
-fn floor_boundary(text: &str, at: usize) -> usize {
-    (0..=at.min(text.len())).rev().find(|&at| text.is_char_boundary(at)).unwrap_or(0)
-}
-
 impl fmt::Display for NodeError {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        let Self { source_name, line, column, span, excerpt, message, help } = self;
-        writeln!(f, "{source_name}:{line}:{column}: {message}")?;
-        let gutter = line.to_string().len();
-        let room = excerpt.chars().count().saturating_sub(column - 1).max(1);
-        let carets = "^".repeat(span.len().clamp(1, room));
-        // Tabs stay tabs, so that the caret stands below the place whatever their width.
-        let indent: String =
-            excerpt.chars().take(column - 1).map(|c| if c == '\t' { '\t' } else { ' ' }).collect();
-        writeln!(f, "{line} | {excerpt}")?;
-        writeln!(f, "{:gutter$} | {indent}{carets}", "")?;
-        write!(f, "{:gutter$} = help: {help}", "")
+        let Self { source_name, line, column, excerpt, message, help, .. } = self;
+        writeln!(f, "{source_name}:{line}:{column}: {message}\n{excerpt}")?;
+        write!(f, "{:gutter$} = help: {help}", "", gutter = line.to_string().len())
     }
 }
 
-/// Everything that is wrong with a node file, in the order of the text.
+/// The first errors of a node file, in the order of the text, and how many more there are.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct NodeErrors(pub(super) Vec<NodeError>);
+pub struct NodeErrors {
+    pub(super) listed: Vec<NodeError>,
+    pub(super) unlisted: usize,
+}
 
 impl NodeErrors {
     /// The single errors.
     pub fn iter(&self) -> std::slice::Iter<'_, NodeError> {
-        self.0.iter()
+        self.listed.iter()
     }
 }
 
@@ -95,6 +86,9 @@ impl fmt::Display for NodeErrors {
                 f.write_str("\n\n")?;
             }
             error.fmt(f)?;
+        }
+        if self.unlisted > 0 {
+            write!(f, "\n\n(and {} more that are not listed)", self.unlisted)?;
         }
         Ok(())
     }

@@ -6,8 +6,12 @@ use std::ops::Range;
 use std::path::PathBuf;
 use std::str::FromStr;
 
+use bridge_model::nearest::nearest;
+use bridge_model::text::{Quoted, Shortened, is_keyword};
+use bridge_model::types::MacAddr;
+
 use super::ObjectName;
-use super::reader::{At, Fields, Reader, nearest};
+use super::reader::{At, Fields, Reader};
 
 /// An interface: a device on this host that the site file refers to by name.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -149,7 +153,7 @@ pub struct PciAddress {
 
 /// The text is not a PCI address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a PCI address")]
+#[error("{} is not a PCI address", Quoted(.text))]
 pub struct ParsePciAddressError {
     /// What was read.
     pub text: String,
@@ -161,7 +165,7 @@ impl FromStr for PciAddress {
     /// Reads `0000:3b:00.0`, or `3b:00.0` in domain 0, as lspci prints them.
     fn from_str(text: &str) -> Result<Self, ParsePciAddressError> {
         let parse = || {
-            let (rest, function) = text.rsplit_once('.')?;
+            let (rest, function) = text.trim().rsplit_once('.')?;
             let mut parts = rest.rsplit(':');
             let device = hex(parts.next()?, 2)?;
             let bus = hex(parts.next()?, 2)?;
@@ -200,7 +204,7 @@ pub struct Mac(pub [u8; 6]);
 
 /// The text is not a MAC address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a MAC address")]
+#[error("{} is not a MAC address", Quoted(.text))]
 pub struct ParseMacError {
     /// What was read.
     pub text: String,
@@ -209,14 +213,10 @@ pub struct ParseMacError {
 impl FromStr for Mac {
     type Err = ParseMacError;
 
-    /// Reads six pairs of hexadecimal digits with colons between them.
+    /// Reads the same spellings as the site file.
     fn from_str(text: &str) -> Result<Self, ParseMacError> {
-        let octets: Option<Vec<u8>> = text
-            .split(':')
-            .map(|part| hex(part, 2).and_then(|octet| u8::try_from(octet).ok()))
-            .collect();
-        let octets = octets.and_then(|octets| octets.try_into().ok());
-        octets.map(Self).ok_or_else(|| ParseMacError { text: text.to_owned() })
+        let mac = text.parse::<MacAddr>().map_err(|error| ParseMacError { text: error.text })?;
+        Ok(Self(mac.octets()))
     }
 }
 
@@ -267,6 +267,9 @@ pub(super) fn read(
     name: ObjectName,
     claims: &mut Claims,
 ) -> Option<Interface> {
+    if has_unquoted_dot(fields, &name) {
+        return None;
+    }
     let asked = fields.number("mtu", MIN_MTU..=MAX_MTU);
     let mtu =
         asked.as_ref().map_or(DEFAULT_MTU, |at| u16::try_from(at.value).unwrap_or(DEFAULT_MTU));
@@ -278,7 +281,8 @@ pub(super) fn read(
         return None;
     };
     let mut section = Section { fields, name: &name, claims };
-    let read = match kind.value {
+    let known = Kind::NAMES.into_iter().find(|known| is_keyword(kind.value, known));
+    let read = match known.unwrap_or(kind.value) {
         "pci" => section.pci(),
         "af_packet" => section.af_packet(),
         "tap" => section.tap(),
@@ -289,8 +293,8 @@ pub(super) fn read(
         "pcap" => section.pcap(),
         "null" => Some(Kind::Null),
         unknown => {
-            let message = format!("interfaces.{name}: unknown kind {unknown:?}");
-            let near = nearest(unknown, &Kind::NAMES);
+            let message = format!("interfaces.{name}: unknown kind {}", Quoted(unknown));
+            let near = nearest(unknown, Kind::NAMES);
             let help = near.map_or_else(kinds_help, |near| format!("did you mean {near:?}?"));
             fields.error(kind.span, message, help);
             // The keys of an unknown kind are unknown too: one error is enough.
@@ -306,6 +310,19 @@ pub(super) fn read(
         fields.error(asked.span, message, help);
     }
     read.map(|kind| Interface { name, mtu, kind })
+}
+
+/// Reports `[interfaces.eth1.100]`, which TOML reads as a section `100` within `eth1`.
+fn has_unquoted_dot(fields: &Fields<'_, '_>, name: &ObjectName) -> bool {
+    let mut sections = fields.entries();
+    sections.retain(|(_, _, value)| value.get_ref().is_table());
+    for (key, span, _) in &sections {
+        let key = Shortened(key);
+        let message = format!("interfaces.{name}.{key}: a dot begins a section within {name}");
+        let help = format!("put a name with a dot in quotes: [interfaces.\"{name}.{key}\"]");
+        fields.error(span.clone(), message, help);
+    }
+    !sections.is_empty()
 }
 
 fn kinds_help() -> String {
@@ -399,10 +416,10 @@ impl Section<'_, '_, '_> {
 
     fn role(&self, default: Role) -> Option<Role> {
         let help = "write \"server\" (the gateway listens) or \"client\" (the peer listens)";
-        let role = self.fields.parsed("role", help, |text| match text {
-            "server" => Ok(Role::Server),
-            "client" => Ok(Role::Client),
-            other => Err(format!("{other:?} is not a role")),
+        let role = self.fields.parsed("role", help, |text| {
+            let mut roles = [Role::Server, Role::Client].into_iter();
+            let role = roles.find(|role| is_keyword(text, &role.to_string()));
+            role.ok_or_else(|| format!("{} is not a role", Quoted(text)))
         });
         if self.fields.has("role") { role.map(|at| at.value) } else { Some(default) }
     }
@@ -479,7 +496,8 @@ fn kernel_name(text: &str) -> Result<String, String> {
     let length = text.len();
     if length > MAX_KERNEL_NAME {
         return Err(format!(
-            "{text:?} has {length} characters, a kernel interface name at most {MAX_KERNEL_NAME}"
+            "{} has {length} characters, a kernel interface name at most {MAX_KERNEL_NAME}",
+            Quoted(text)
         ));
     }
     // The kernel's own rule, less what DPDK splits its device arguments at.

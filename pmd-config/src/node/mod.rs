@@ -16,6 +16,7 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
+use bridge_model::text::{Quoted, Shortened, is_keyword};
 use toml::de::{DeTable, DeValue};
 
 use self::reader::{At, Fields, Reader};
@@ -93,7 +94,7 @@ pub struct ObjectName(String);
 
 /// The text cannot name a host or interface.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{text:?} is not a name")]
+#[error("{} is not a name", Quoted(.text))]
 pub struct InvalidObjectName {
     /// What was given.
     pub text: String,
@@ -134,6 +135,8 @@ const NAME_HELP: &str =
     "write 1 to 63 letters, digits, '-', '_' or '.', starting with a letter or digit";
 
 impl NodeFile {
+    /// The longest node file, in bytes. One with 32 interfaces has some 3000.
+    pub const MAX_BYTES: usize = 256 << 10;
     /// Stations that have room unless the node file says otherwise: 256 MiB.
     pub const DEFAULT_STATIONS: u32 = 25_000_000;
     /// Where the site file is unless the node file says otherwise.
@@ -149,13 +152,25 @@ impl NodeFile {
     /// Everything that is wrong with it, in the order of the text.
     pub fn parse(source_name: &str, text: &str) -> Result<Self, NodeErrors> {
         let reader = Reader::new(source_name, text);
+        if text.len() > Self::MAX_BYTES {
+            let message = format!("a node file has at most {} KiB", Self::MAX_BYTES >> 10);
+            reader.error(0..0, message, "check that this is the node file");
+            return reader.finish(None);
+        }
         let (document, errors) = DeTable::parse_recoverable(text);
         if !errors.is_empty() {
             for error in errors {
                 let span = error.span().unwrap_or(0..0);
+                let message = match error.message() {
+                    // The library's words for its limit do not say what it is.
+                    message if message.contains("recursion") => {
+                        "values are nested more than 80 deep"
+                    }
+                    message => message,
+                };
                 reader.error(
                     span,
-                    error.message(),
+                    message,
                     "the file is TOML: sections in brackets, and lines of key = value",
                 );
             }
@@ -216,9 +231,9 @@ fn address(section: &Fields<'_, '_>, key: &'static str, example: &str) -> Option
         section.error(section.span(), format!("{} is missing", section.path(key)), help);
         return None;
     }
-    let address = section.parsed(key, &help, |text| match text.parse::<SocketAddr>() {
+    let address = section.parsed(key, &help, |text| match text.trim().parse::<SocketAddr>() {
         Ok(address) if address.port() != 0 => Ok(address),
-        _ => Err(format!("{text:?} is not an address and port")),
+        _ => Err(format!("{} is not an address and port", Quoted(text))),
     });
     address.map(|at| at.value)
 }
@@ -231,7 +246,7 @@ fn read_cluster(top: &Fields<'_, '_>) -> Option<ClusterListener> {
         Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok_and(|p| p != 0) => {
             Ok(text.to_owned())
         }
-        _ => Err(format!("{text:?} is not host:port")),
+        _ => Err(format!("{} is not host:port", Quoted(text))),
     });
     section.refuse_the_rest();
     let listen = listen?;
@@ -252,10 +267,15 @@ fn read_cores(top: &Fields<'_, '_>) -> Cores {
         "write \"auto\", or the CPUs that workers run on as a list such as \"2,4-7\"";
     let Some(value) = top.any("cores") else { return Cores::Auto };
     let cores = match value.get_ref() {
-        DeValue::String(text) if text == "auto" => return Cores::Auto,
+        DeValue::String(text) if is_keyword(text, "auto") => return Cores::Auto,
         DeValue::String(text) => text.parse().map_err(|error| format!("cores: {error}")),
+        DeValue::Array(items) => {
+            let items: Vec<String> = items.iter().map(|item| cpu_item(item.get_ref())).collect();
+            items.join(",").parse().map_err(|error| format!("cores: {error}"))
+        }
         DeValue::Integer(number) => Err(format!(
-            "cores: is {number} a CPU or a number of CPUs? A list is text: expected it in quotes"
+            "cores: is {} a CPU or a number of CPUs? A list is text: expected it in quotes",
+            Shortened(&number.to_string())
         )),
         other => {
             top.wrong_type("cores", value.span(), other, "text", HELP);
@@ -271,11 +291,19 @@ fn read_cores(top: &Fields<'_, '_>) -> Cores {
     }
 }
 
+/// One item of `cores = [2, "4-7"]`, as it would stand in the text form.
+fn cpu_item(item: &DeValue<'_>) -> String {
+    match item {
+        DeValue::String(text) => text.to_string(),
+        DeValue::Integer(number) => number.to_string(),
+        other => other.type_str().to_owned(),
+    }
+}
+
 fn read_memory(top: &Fields<'_, '_>) -> Memory {
     const HELP: &str = "write \"auto\", or an amount such as \"512MiB\"";
-    let memory = top.parsed("memory", HELP, |text| match text {
-        "auto" => Ok(Memory::Auto),
-        text => text.parse().map(Memory::Amount),
+    let memory = top.parsed("memory", HELP, |text| {
+        if is_keyword(text, "auto") { Ok(Memory::Auto) } else { text.parse().map(Memory::Amount) }
     });
     memory.map_or(Memory::Auto, |at| at.value)
 }
@@ -311,10 +339,10 @@ fn read_interfaces(top: &Fields<'_, '_>, claims: &mut interface::Claims) -> Vec<
             format!("remove {}: DPDK here is built for no more", entries.len() - MAX_INTERFACES),
         );
     }
-    let mut interfaces = Vec::with_capacity(entries.len());
-    for (key, span, value) in entries {
+    let mut interfaces = Vec::new();
+    for (key, span, value) in entries.into_iter().take(MAX_INTERFACES) {
         let Ok(name) = key.parse::<ObjectName>() else {
-            section.error(span, format!("interfaces: {key:?} is not a name"), NAME_HELP);
+            section.error(span, format!("interfaces: {} is not a name", Quoted(key)), NAME_HELP);
             continue;
         };
         let DeValue::Table(table) = value.get_ref() else {

@@ -4,16 +4,28 @@ use std::cell::RefCell;
 use std::ops::Range;
 use std::path::{Path, PathBuf};
 
+use bridge_model::nearest::nearest;
+use bridge_model::text::{Quoted, Shortened, parse_number};
 use toml::Spanned;
 use toml::de::{DeTable, DeValue};
 
 use super::error::{NodeError, NodeErrors};
 
+/// How many errors are shown. The rest are counted.
+const LISTED_MAX: usize = 20;
+
+/// An error before its line is looked up, which takes a pass over the text.
+struct Found {
+    span: Range<usize>,
+    message: String,
+    help: String,
+}
+
 /// The text being read and what was found wrong so far.
 pub(super) struct Reader<'a> {
     source_name: &'a str,
     text: &'a str,
-    errors: RefCell<Vec<NodeError>>,
+    errors: RefCell<Vec<Found>>,
 }
 
 impl<'a> Reader<'a> {
@@ -27,8 +39,7 @@ impl<'a> Reader<'a> {
         message: impl Into<String>,
         help: impl Into<String>,
     ) {
-        let error = NodeError::new(self.source_name, self.text, span, message.into(), help.into());
-        self.errors.borrow_mut().push(error);
+        self.errors.borrow_mut().push(Found { span, message: message.into(), help: help.into() });
     }
 
     /// The line, from 1, that `span` starts in.
@@ -42,7 +53,14 @@ impl<'a> Reader<'a> {
         errors.sort_by_key(|error| error.span.start);
         match value {
             Some(value) if errors.is_empty() => Ok(value),
-            _ => Err(NodeErrors(errors)),
+            _ => {
+                let unlisted = errors.len().saturating_sub(LISTED_MAX);
+                let listed =
+                    errors.into_iter().take(LISTED_MAX).map(|Found { span, message, help }| {
+                        NodeError::new(self.source_name, self.text, span, &message, &help)
+                    });
+                Err(NodeErrors { listed: listed.collect(), unlisted })
+            }
         }
     }
 }
@@ -84,7 +102,7 @@ impl<'r, 'a> Fields<'r, 'a> {
 
     /// How messages name `key` of this table.
     pub(super) fn path(&self, key: &str) -> String {
-        format!("{}{key}", self.prefix)
+        format!("{}{}", self.prefix, Shortened(key))
     }
 
     pub(super) fn has(&self, key: &'static str) -> bool {
@@ -142,35 +160,42 @@ impl<'r, 'a> Fields<'r, 'a> {
     ) -> Option<At<u32>> {
         let value = self.take(key)?;
         let help = format!("write a whole number from {} to {}", range.start(), range.end());
-        let DeValue::Integer(integer) = value.get_ref() else {
-            self.wrong_type(key, value.span(), value.get_ref(), "a number", &help);
-            return None;
-        };
-        let number = i64::from_str_radix(integer.as_str(), integer.radix()).ok();
-        let number = number.and_then(|number| u32::try_from(number).ok());
-        match number {
-            Some(found) if range.contains(&found) => Some(At { value: found, span: value.span() }),
-            _ => {
-                let path = self.path(key);
-                let text = integer.as_str();
-                self.error(value.span(), format!("{path}: {text} is out of range"), help);
-                None
+        let (text, number) = match value.get_ref() {
+            DeValue::Integer(integer) => {
+                (integer.as_str(), u64::from_str_radix(integer.as_str(), integer.radix()).ok())
             }
+            // Templates quote their values.
+            DeValue::String(text) if parse_number(text).is_some() => (&**text, parse_number(text)),
+            other => {
+                self.wrong_type(key, value.span(), other, "a number", &help);
+                return None;
+            }
+        };
+        let number = number.and_then(|number| u32::try_from(number).ok());
+        let number = number.filter(|number| range.contains(number));
+        if number.is_none() {
+            let message = format!("{}: {} is out of range", self.path(key), Shortened(text));
+            self.error(value.span(), message, help);
         }
+        number.map(|number| At { value: number, span: value.span() })
     }
 
     /// The absolute path of `key`, fit to be handed to a driver.
     pub(super) fn absolute_path(&self, key: &'static str, example: &str) -> Option<At<PathBuf>> {
         let help = format!("write an absolute path such as \"{example}\"");
         self.parsed(key, &help, |text| {
+            let quoted = Quoted(text);
             if !Path::new(text).is_absolute() {
-                return Err(format!("{text:?} is not an absolute path"));
+                return Err(format!("{quoted} is not an absolute path"));
+            }
+            if text.len() > MAX_PATH {
+                return Err(format!("{quoted} is longer than {MAX_PATH} bytes"));
             }
             // What DPDK splits its device arguments at, and what no path needs.
             match text.chars().find(|&c| {
                 matches!(c, ',' | '=' | '[' | ']') || c.is_control() || c.is_whitespace()
             }) {
-                Some(c) => Err(format!("{text:?} contains {c:?}, which no path here may contain")),
+                Some(c) => Err(format!("{quoted} contains {c:?}, which no path here may contain")),
                 None => Ok(PathBuf::from(text)),
             }
         })
@@ -227,8 +252,8 @@ impl<'r, 'a> Fields<'r, 'a> {
             if known.contains(&key) {
                 continue;
             }
-            let message = format!("unknown key {:?}", self.path(key));
-            let help = match nearest(key, &known) {
+            let message = format!("unknown key \"{}\"", self.path(key));
+            let help = match nearest(key, known.iter().copied()) {
                 Some(near) => format!("did you mean {near:?}?"),
                 None => format!("known here: {}", known.join(", ")),
             };
@@ -258,6 +283,9 @@ impl<'r, 'a> Fields<'r, 'a> {
     }
 }
 
+/// `PATH_MAX` less the terminating zero.
+const MAX_PATH: usize = 4095;
+
 /// `sun_path` holds 108 octets, the last of them zero.
 pub(super) const MAX_SOCKET_PATH: usize = 107;
 
@@ -271,36 +299,4 @@ fn kind_of(value: &DeValue<'_>) -> &'static str {
         DeValue::Array(_) => "a list in brackets",
         DeValue::Table(_) => "a section",
     }
-}
-
-/// The candidate that `word` was probably meant to be: at most a third of its letters differ.
-pub(super) fn nearest<'c>(word: &str, candidates: &[&'c str]) -> Option<&'c str> {
-    let limit = word.chars().count().div_ceil(3);
-    candidates
-        .iter()
-        .map(|candidate| (distance(word, candidate), *candidate))
-        .filter(|(distance, _)| *distance <= limit)
-        .min()
-        .map(|(_, candidate)| candidate)
-}
-
-/// Single-letter insertions, deletions, replacements and swaps of neighbours between two words
-/// (optimal string alignment).
-fn distance(a: &str, b: &str) -> usize {
-    let (a, b): (Vec<char>, Vec<char>) = (a.chars().collect(), b.chars().collect());
-    let mut before: Vec<usize> = Vec::new();
-    let mut row: Vec<usize> = (0..=b.len()).collect();
-    for i in 1..=a.len() {
-        let mut next = vec![i];
-        for j in 1..=b.len() {
-            let replace = row[j - 1] + usize::from(a[i - 1] != b[j - 1]);
-            let mut best = replace.min(row[j] + 1).min(next[j - 1] + 1);
-            if i > 1 && j > 1 && a[i - 1] == b[j - 2] && a[i - 2] == b[j - 1] {
-                best = best.min(before[j - 2] + 1);
-            }
-            next.push(best);
-        }
-        before = std::mem::replace(&mut row, next);
-    }
-    row[b.len()]
 }

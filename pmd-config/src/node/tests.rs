@@ -1,3 +1,5 @@
+mod spellings;
+
 use std::fmt::Write as _;
 
 use proptest::prelude::*;
@@ -184,7 +186,7 @@ fn bad_cores_are_refused() {
         ("\"4-2\"", "4-2 is an empty range: write the smaller number first"),
         ("\"2,2\"", "CPU 2 is named twice"),
         ("4", "is 4 a CPU or a number of CPUs? A list is text: expected it in quotes"),
-        ("[2, 4]", "expected text, found a list in brackets"),
+        ("[2, 2]", "CPU 2 is named twice"),
         ("true", "expected text, found true or false"),
     ] {
         refused(&format!("cores = {value}"), &[&format!("1:9 cores: {message}; {LIST}")]);
@@ -205,10 +207,10 @@ fn bad_memory_is_refused() {
     const HELP: &str = "write \"auto\", or an amount such as \"512MiB\"";
     for (value, message) in [
         ("\"512\"", "\"512\" has no unit: write \"512MiB\" or \"512GiB\""),
-        ("\"512MB\"", "\"MB\" is not a unit of memory: expected KiB, MiB or GiB"),
+        ("\"512MHz\"", "\"MHz\" is not a unit of memory: expected KiB, MiB, GiB or TiB"),
         (
             "\"lots\"",
-            "\"lots\" is not an amount of memory: expected a whole number and a unit, such as \"512MiB\"",
+            "\"lots\" is not an amount of memory: expected a number and a unit, such as \"512MiB\" or \"1.5GiB\"",
         ),
         ("512", "expected text, found a whole number"),
     ] {
@@ -288,8 +290,8 @@ fn a_kind_must_be_given_and_known() {
         &[&format!("2:8 interfaces.a: unknown kind \"dpdk\"; {KINDS}")],
     );
     refused(
-        "[interfaces.a]\nkind = \"afpacket\"",
-        &["2:8 interfaces.a: unknown kind \"afpacket\"; did you mean \"af_packet\"?"],
+        "[interfaces.a]\nkind = \"af_paket\"",
+        &["2:8 interfaces.a: unknown kind \"af_paket\"; did you mean \"af_packet\"?"],
     );
     refused(
         "[interfaces]\na = 1",
@@ -354,7 +356,7 @@ fn what_a_kind_is_told_must_make_sense() {
             "kind = \"tap\"\nmtu = 1501",
             "3:7 interfaces.p1.mtu: 1501 is more than a tap carries; write 1500 or less, or use kind = \"af_packet\" on a veth".to_owned(),
         ),
-        ("kind = \"null\"\nmtu = \"1500\"", "3:7 interfaces.p1.mtu: expected a number, found text; write a whole number from 68 to 9600".to_owned()),
+        ("kind = \"null\"\nmtu = \"jumbo\"", "3:7 interfaces.p1.mtu: expected a number, found text; write a whole number from 68 to 9600".to_owned()),
     ] {
         refused(&format!("[interfaces.p1]\n{section}"), &[&expected]);
     }

@@ -20,7 +20,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("fwd", &["bridge-model"]),
     ("dpdk-sys", &[]),
     ("rte-rs", &["dpdk-sys"]),
-    ("pmd-config", &["rte-rs"]),
+    // Reads values as the site file does.
+    ("pmd-config", &["bridge-model", "rte-rs"]),
     ("fwd-worker", &["bridge-model", "fwd", "rte-rs"]),
     // Opens devices as a gateway does, and knows addresses and tags; nothing of what it measures.
     ("loadgen", &["bridge-model", "pmd-config", "rte-rs"]),
