@@ -8,9 +8,10 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bridge_model::text::{BareNumber, is_keyword, parse_duration, parse_number};
 use bridge_model::types::{MacAddr, VlanId};
 use clap::error::{ContextKind, ContextValue};
-use clap::{ArgGroup, Args, Parser, Subcommand};
+use clap::{ArgGroup, Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 pub(crate) use self::changes::{Apply, Confirm, Delete, Diff, History, RequestId, Rollback};
 pub(crate) use self::cluster::{Cluster, ClusterCertificate, ClusterJoin, ClusterToken};
@@ -383,7 +384,18 @@ pub(crate) enum Condition {
 pub(crate) fn parse(
     arguments: impl IntoIterator<Item = OsString>,
 ) -> Result<Arguments, clap::Error> {
-    Arguments::try_parse_from(arguments).map_err(with_synonym)
+    let mut command = ignoring_case(Arguments::command());
+    let matches = command.try_get_matches_from_mut(arguments).map_err(with_synonym)?;
+    Arguments::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
+}
+
+/// Lets every argument that is one of several keywords take them in any letter case.
+fn ignoring_case(command: clap::Command) -> clap::Command {
+    let command = command.mut_args(|argument| {
+        let takes_value = argument.get_action().takes_values();
+        argument.ignore_case(takes_value)
+    });
+    command.mut_subcommands(ignoring_case)
 }
 
 /// Suggests a command that is called otherwise elsewhere, which no likeness of letters would find.
@@ -410,10 +422,10 @@ fn drop_reason(text: &str) -> Result<String, String> {
     use bridge_model::nearest::nearest;
     use bridge_model::reason::DropReason;
 
-    if text.parse::<DropReason>().is_ok() {
-        return Ok(text.to_owned());
-    }
     let names = DropReason::ALL.iter().map(|reason| reason.name());
+    if let Some(name) = names.clone().find(|name| is_keyword(text, name)) {
+        return Ok(name.to_owned());
+    }
     let hint = nearest(text, names).map_or_else(
         || "see `sluice explain --list`".to_owned(),
         |name| format!("did you mean `{name}`?"),
@@ -422,30 +434,22 @@ fn drop_reason(text: &str) -> Result<String, String> {
 }
 
 fn vid(text: &str) -> Result<VlanId, String> {
-    let raw: u16 = text.parse().map_err(|_| "expected a VLAN id from 1 to 4094".to_owned())?;
+    let raw = parse_number(text).and_then(|raw| u16::try_from(raw).ok());
+    let raw = raw.ok_or("expected a VLAN id from 1 to 4094")?;
     VlanId::new(raw).map_err(|error| error.to_string())
 }
 
 /// The longest `--timeout`: a day. Longer ones are typing errors.
-const TIMEOUT_SECONDS_MAX: f64 = 86_400.0;
+const TIMEOUT_MAX: Duration = Duration::from_secs(86_400);
 
 fn timeout(text: &str) -> Result<Duration, String> {
-    let expected = || "expected a time such as 500ms, 10s or 2m, at most 24h".to_owned();
-    let unit = text.find(|letter: char| !letter.is_ascii_digit() && letter != '.');
-    let (number, unit) = text.split_at(unit.unwrap_or(text.len()));
-    let scale = match unit {
-        "ms" => 1e-3,
-        "s" | "" => 1.0,
-        "m" => 60.0,
-        "h" => 3600.0,
-        _ => return Err(expected()),
-    };
-    let seconds = number.parse::<f64>().map_err(|_| expected())? * scale;
-    if seconds > 0.0 && seconds <= TIMEOUT_SECONDS_MAX {
-        Ok(Duration::from_secs_f64(seconds))
-    } else {
-        Err(expected())
-    }
+    time_up_to(text, TIMEOUT_MAX)
+        .ok_or_else(|| "expected a time such as 500ms, 10s or 2m, at most 24h".to_owned())
+}
+
+/// A time above zero; a number alone is seconds.
+fn time_up_to(text: &str, max: Duration) -> Option<Duration> {
+    parse_duration(text, BareNumber::Seconds).ok().filter(|time| !time.is_zero() && *time <= max)
 }
 
 #[cfg(test)]

@@ -2,6 +2,7 @@
 
 use std::net::IpAddr;
 
+use bridge_model::text::Quoted;
 use bridge_model::types::{IndividualMac, MacAddr, Name, VlanId};
 
 use crate::failure::BadField;
@@ -61,7 +62,8 @@ pub fn mac(path: &str, text: &str) -> Result<IndividualMac, BadField> {
 /// The IP address in `text`.
 pub fn ip(path: &str, text: &str) -> Result<IpAddr, BadField> {
     let expected = "expected an address such as 192.0.2.1 or 2001:db8::1";
-    text.parse().map_err(|_| bad(path, &format!("{text:?} is not an IP address: {expected}")))
+    let why = |_| bad(path, &format!("{} is not an IP address: {expected}", Quoted(text)));
+    text.trim().parse().map_err(why)
 }
 
 /// The VID `raw`.

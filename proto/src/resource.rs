@@ -6,6 +6,7 @@
 use std::collections::BTreeMap;
 
 use bridge_model::replicated::{Etag, Object};
+use bridge_model::text::Quoted;
 use bridge_model::topology::{
     AdminState, Change, Difference, Kind, LinkKey, ObjectRef, StaticKey, StaticMac, Topology,
     VlanLink, VlanSet,
@@ -46,8 +47,24 @@ pub fn kind(path: &str, raw: i32) -> Result<Kind, BadField> {
     }
 }
 
-/// The object that a resource name such as `vlanLinks/gw/10` means, whether it exists or not.
+/// The object that a resource name such as `vlanLinks/gw/10` means, whether it exists or not. The MAC in the
+/// name of a static entry may have any spelling.
 pub fn object(path: &str, text: &str) -> Result<ObjectRef, BadField> {
+    let mut object = stored_object(path, text)?;
+    if object.kind == Kind::StaticMac
+        && let Some((bridge, rest)) = object.id.split_once('/')
+    {
+        let (mac, vid) = rest.split_at(rest.find('/').unwrap_or(rest.len()));
+        if let Ok(mac) = mac.parse::<MacAddr>() {
+            object.id = format!("{bridge}/{mac}{vid}");
+        }
+    }
+    Ok(object)
+}
+
+/// The object that a name in the log means. It is taken letter for letter, so that an entry replays as it
+/// was first applied.
+pub(crate) fn stored_object(path: &str, text: &str) -> Result<ObjectRef, BadField> {
     let known = text
         .split_once('/')
         .filter(|(_, id)| !id.is_empty())
@@ -55,7 +72,8 @@ pub fn object(path: &str, text: &str) -> Result<ObjectRef, BadField> {
     known.ok_or_else(|| {
         let collections: Vec<_> = Kind::ALL.iter().map(|kind| kind.collection()).collect();
         let why = format!(
-            "{text:?} is not a resource name: expected \"<collection>/<name>\", where the collection is one of {}",
+            "{} is not a resource name: expected \"<collection>/<name>\", where the collection is one of {}",
+            Quoted(text),
             collections.join(", ")
         );
         bad(path, &why)
@@ -134,7 +152,7 @@ pub fn read(path: &str, resource: &v1::Resource) -> Result<Object, BadField> {
     if resource.name.is_empty() || is_name_of(&resource.name, &own) {
         return Ok(object);
     }
-    Err(bad(&at_name, &format!("{:?}, but its spec is that of {own}", resource.name)))
+    Err(bad(&at_name, &format!("{}, but its spec is that of {own}", Quoted(&resource.name))))
 }
 
 /// The kind of a spec, and the field of [`v1::Resource`] that holds it.
@@ -159,7 +177,8 @@ fn named(path: &str, text: &str, expected: Kind) -> Result<Name, BadField> {
     let found = object(path, text)?;
     if found.kind != expected {
         let why = format!(
-            "{text:?} names a {}, but its spec is that of a {}",
+            "{} names a {}, but its spec is that of a {}",
+            Quoted(text),
             found.kind.noun(),
             expected.noun()
         );
@@ -190,7 +209,8 @@ pub fn etag(path: &str, text: &str) -> Result<Option<Etag>, BadField> {
         return Ok(None);
     }
     let why = "expected what this service said before, unchanged";
-    let revision = text.parse().map_err(|_| bad(path, &format!("{text:?} is no etag: {why}")))?;
+    let revision =
+        text.parse().map_err(|_| bad(path, &format!("{} is no etag: {why}", Quoted(text))))?;
     Ok(Some(Etag(Revision(revision))))
 }
 

@@ -148,19 +148,16 @@ pub(crate) struct ClusterCertificate {
     pub(crate) replace: bool,
 }
 
-/// The longest lifetime, in days.
-const LIFETIME_DAYS_MAX: f64 = 3650.0;
+/// The longest lifetime: 3650 days.
+const LIFETIME_MAX: Duration = Duration::from_secs(3650 * 86_400);
 
-/// How long something is good for: as other times, and in days.
+/// How long something is good for.
 fn lifetime(text: &str) -> Result<Duration, String> {
-    let Some(days) = text.strip_suffix('d') else { return super::timeout(text) };
-    let expected = || "expected a time such as 30m, 24h or 90d, at most 3650d".to_owned();
-    let days: f64 = days.parse().map_err(|_| expected())?;
-    if days > 0.0 && days <= LIFETIME_DAYS_MAX {
-        Ok(Duration::from_secs_f64(days * 86_400.0))
-    } else {
-        Err(expected())
+    if text.ends_with('M') {
+        return Err("M could mean minutes or months: write 30m or 180d".to_owned());
     }
+    super::time_up_to(text, LIFETIME_MAX)
+        .ok_or_else(|| "expected a time such as 30m, 24h or 90d, at most 3650d".to_owned())
 }
 
 #[cfg(test)]
@@ -170,10 +167,12 @@ mod tests {
     #[test]
     fn a_lifetime_can_be_given_in_days() {
         let day = Duration::from_secs(86_400);
-        for (text, expected) in [("90d", day * 90), ("0.5d", day / 2), ("24h", day)] {
+        for (text, expected) in
+            [("90d", day * 90), ("0.5d", day / 2), ("24h", day), ("48 Hours", day * 2)]
+        {
             assert_eq!(lifetime(text), Ok(expected), "{text}");
         }
-        for text in ["d", "0d", "-1d", "3651d", "infd", "25h", "1y"] {
+        for text in ["d", "0d", "-1d", "3651d", "infd", "6M", "1y"] {
             assert!(lifetime(text).is_err(), "{text}");
         }
     }

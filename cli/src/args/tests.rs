@@ -138,3 +138,16 @@ fn an_object_is_named_with_its_kind_or_after_it() {
     assert!(target("bridges/").is_err());
     assert!(target("/web").is_err());
 }
+
+#[test]
+fn values_are_read_in_their_usual_spellings() {
+    let read = |line: &str| format!("{:?}", parse(line.split(' ').map(OsString::from)).unwrap());
+    for (typed, clean) in [
+        ("sluice -o JSON --timeout 1M30S status", "sluice -o json --timeout 90 status"),
+        ("sluice fdb show --mac 5254.00AA.bbcc", "sluice fdb show --mac 52:54:00:aa:bb:cc"),
+        ("sluice drops VLAN-UNKNOWN -o Wide", "sluice drops vlan_unknown -o wide"),
+        ("sluice cluster token --join Witness", "sluice cluster token --join witness"),
+    ] {
+        assert_eq!(read(typed), read(clean));
+    }
+}

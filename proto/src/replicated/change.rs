@@ -61,7 +61,7 @@ pub fn change(path: &str, version: u32, message: &cluster::Change) -> Read<Chang
         message.edit.as_ref().map_or_else(|| Err(newer(path, version)), |wire| edit(path, wire))
     })?;
     let etags = each(&format!("{path}.guards"), &message.guards, |path, guard| {
-        let object = resource::object(&format!("{path}.object"), &guard.object)?;
+        let object = resource::stored_object(&format!("{path}.object"), &guard.object)?;
         Ok::<_, BadField>((object, Etag(Revision(guard.changed))))
     })?;
     Ok(Change {
@@ -88,7 +88,7 @@ fn edit(path: &str, wire: &Wire) -> Read<Edit> {
             Edit::Put(object, presence)
         }
         Wire::Remove(remove) => Edit::Remove {
-            object: resource::object(&format!("{path}.remove.object"), &remove.object)?,
+            object: resource::stored_object(&format!("{path}.remove.object"), &remove.object)?,
             allow_missing: remove.allow_missing,
         },
         Wire::Replace(wire) => Edit::Replace(Box::new(site(&format!("{path}.replace"), wire)?)),

@@ -88,7 +88,7 @@ pub fn record(path: &str, record: &cluster::Record) -> Read<Record> {
 }
 
 fn object_change(path: &str, change: &cluster::record::Object) -> Result<ObjectChange, BadField> {
-    let object = resource::object(&format!("{path}.name"), &change.name)?;
+    let object = resource::stored_object(&format!("{path}.name"), &change.name)?;
     let side = |field: &str, side: Option<&v1::Resource>| {
         let path = format!("{path}.{field}");
         let read = side.map(|side| resource::read(&path, side)).transpose()?;

@@ -3,6 +3,7 @@
 //! Works on the encoded messages and their descriptors, so that no list of fields has to be kept here.
 
 use bridge_model::nearest::nearest;
+use bridge_model::text::Quoted;
 use prost::Message as _;
 use prost::encoding::{
     DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
@@ -41,6 +42,8 @@ pub fn merge(
     if mask.is_empty() {
         merged.clone_from(&update);
     }
+    let says_allowed_none =
+        matches!(new, v1::resource::Spec::Trunk(trunk) if trunk.allowed_none.is_some());
     for path in mask {
         if path == "*" {
             merged.clone_from(&update);
@@ -48,6 +51,10 @@ pub fn merge(
         }
         let numbers = resolve(root, path)?;
         merged = splice(&merged, &update, &numbers).unwrap_or(merged);
+        // `allowed` and `allowed_none` are one setting: without the second, none would become all.
+        if says_allowed_none && numbers == resolve(root, "allowed")? {
+            merged = splice(&merged, &update, &resolve(root, "allowed_none")?).unwrap_or(merged);
+        }
     }
     // What is decoded here was encoded here.
     let merged = v1::Resource::decode(merged.as_slice()).map_err(|why| bad(PATH, &why))?;
@@ -85,16 +92,18 @@ fn snake(word: &str) -> String {
 }
 
 fn unknown(path: &str, word: &str, root: &str, fields: &[Field]) -> BadField {
-    let noun = root.replace('_', " ");
+    let (noun, path) = (root.replace('_', " "), Quoted(path));
     if fields.is_empty() {
-        let why =
-            format!("{path:?}: there is nothing within a value: name the field before {word:?}");
+        let why = format!(
+            "{path}: there is nothing within a value: name the field before {}",
+            Quoted(word)
+        );
         return bad(PATH, &why);
     }
     let all: Vec<_> = fields.iter().map(|field| field.name.as_str()).collect();
     let meant = nearest(word, all.iter().copied());
     let meant = meant.map_or_else(|| ".".to_owned(), |near| format!(": did you mean {near:?}?"));
-    let why = format!("{path:?} is no field of a {noun}{meant} There are: {}", all.join(", "));
+    let why = format!("{path} is no field of a {noun}{meant} There are: {}", all.join(", "));
     bad(PATH, &why)
 }
 

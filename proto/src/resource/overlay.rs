@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use bridge_model::text::{Quoted, is_keyword};
 use bridge_model::topology::{
     Ageing, BfdTimers, Bridge, Host, IpFamily, MssClamp, NeighborSuppression, Route, Tunnel,
     TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, Vtep,
@@ -79,7 +80,7 @@ fn underlay_link(path: &str, link: &v1::host::UnderlayLink) -> Read<UnderlayLink
         vlan: optional_vid(&format!("{path}.vlan"), link.vlan)?,
         addresses: each(&format!("{path}.addresses"), &link.addresses, |path, text| {
             let why = "expected an address with its prefix, such as 192.0.2.1/24";
-            text.parse().map_err(|_| bad(path, &format!("{text:?}: {why}")))
+            text.parse().map_err(|_| bad(path, &format!("{}: {why}", Quoted(text))))
         })?,
         kernel: optional_name(&format!("{path}.kernel"), &link.kernel)?,
     })
@@ -88,7 +89,7 @@ fn underlay_link(path: &str, link: &v1::host::UnderlayLink) -> Read<UnderlayLink
 fn route(path: &str, route: &v1::host::Route) -> Read<Route> {
     let bad_prefix = || {
         let why = "expected a prefix without bits behind its length, such as 198.51.100.0/24";
-        bad(&format!("{path}.to"), &format!("{:?}: {why}", route.to))
+        bad(&format!("{path}.to"), &format!("{}: {why}", Quoted(&route.to)))
     };
     let read = Route {
         to: route.to.parse().map_err(|_| bad_prefix())?,
@@ -252,14 +253,16 @@ pub fn tunnel_zone(path: &str, id: Name, zone: &v1::TunnelZone) -> Read<TunnelZo
 }
 
 fn dscp(path: &str, text: &str) -> Read<TunnelDscp> {
-    if text == "copy" {
+    if is_keyword(text, "copy") {
         return Ok(TunnelDscp::Copy);
     }
     if text.is_empty() {
         return Ok(TunnelDscp::default());
     }
     let dscp = text.parse().ok().map(TunnelDscp::Fixed).filter(|dscp| dscp.is_in_range());
-    dscp.ok_or_else(|| bad(path, &format!("{text:?}: expected \"0\" to \"63\", or \"copy\"")))
+    dscp.ok_or_else(|| {
+        bad(path, &format!("{}: expected \"0\" to \"63\", or \"copy\"", Quoted(text)))
+    })
 }
 
 impl From<&Tunnel> for v1::Tunnel {

@@ -4,6 +4,7 @@ use std::num::NonZeroU16;
 
 use bridge_model::compile::{MacLimit, OverLimit, StormLimits, StormRate};
 use bridge_model::lacp::{Mode, Rate};
+use bridge_model::text::{Quoted, is_keyword};
 use bridge_model::topology::{
     AccessPort, Attachment, Binding, GatewayBridge, LacpOptions, Lag, RedundancyMode,
     ReservedPolicy, StormControl, TrunkPort, VlanSet,
@@ -170,9 +171,9 @@ pub fn gateway_bridge(path: &str, id: Name, gateway: &v1::GatewayBridge) -> Read
         let at = |field: &str| format!("{path}.reserved[{index}].{field}");
         let address: MacAddr = entry.address.parse().map_err(|why| bad(&at("address"), &why))?;
         let policies = [ReservedPolicy::Pass, ReservedPolicy::Drop];
-        let policy = policies.into_iter().find(|policy| policy.name() == entry.action);
+        let policy = policies.into_iter().find(|policy| is_keyword(&entry.action, policy.name()));
         let policy = policy.ok_or_else(|| {
-            bad(&at("action"), &format!("{:?}: expected \"pass\" or \"drop\"", entry.action))
+            bad(&at("action"), &format!("{}: expected \"pass\" or \"drop\"", Quoted(&entry.action)))
         })?;
         if read.reserved.insert(address, policy).is_some() {
             return Err(bad(&at("address"), &format!("{address} stands here a second time")));

@@ -375,3 +375,10 @@ fn an_etag_comes_back_as_it_was_given() {
     assert_eq!(etag("etag", ""), Ok(None));
     assert_eq!(etag("etag", "-1").unwrap_err().field, "etag");
 }
+
+#[test]
+fn the_mac_in_a_resource_name_may_have_any_spelling_but_in_the_log() {
+    let typed = "staticMacs/web/5254.00AA.bbcc/7";
+    assert_eq!(object("name", typed).unwrap().id, "web/52:54:00:aa:bb:cc/7");
+    assert_eq!(stored_object("name", typed).unwrap().to_string(), typed);
+}

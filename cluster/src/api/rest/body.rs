@@ -1,44 +1,45 @@
 //! Bodies: proto3 JSON, in which a field that nobody knows is a mistake and not a wish of the future.
 
-use axum::body::Bytes;
+mod canonical;
+mod screen;
+#[cfg(test)]
+mod tests;
+
 use bridge_model::nearest::nearest;
+use bridge_model::text::{self, Shortened};
 use prost::Name;
 use proto::failure::BadField;
 use proto::field::bad;
-use proto::messages;
 use serde::de::DeserializeOwned;
-use serde_json::Value;
 
-/// The message in a body; nothing is a message without fields.
-pub(super) fn body<T: DeserializeOwned + Name>(octets: &Bytes) -> Result<T, BadField> {
-    let octets = if octets.is_empty() { b"{}".as_slice() } else { octets };
-    let message = serde_json::from_slice(octets).map_err(|why| bad("body", &why))?;
-    let written = serde_json::from_slice(octets).map_err(|why| bad("body", &why))?;
-    refuse_unknown(&T::full_name(), &written, "")?;
-    Ok(message)
+use self::canonical::Canonical;
+
+/// The most JSON objects in a body, each of which takes some 700 bytes of memory. A batch of 10,000 steps
+/// has about 50,000.
+const OBJECTS_MAX: usize = 400_000;
+
+/// The text of a body, in any Unicode encoding.
+pub(super) fn text(bytes: &[u8]) -> Result<String, BadField> {
+    text::decode(bytes).map_err(|why| bad("body", &why))
 }
 
-/// Refuses a field that the message does not have: a misspelt `ageing` must not be left out in silence.
-fn refuse_unknown(message: &str, written: &Value, path: &str) -> Result<(), BadField> {
-    let Value::Object(entries) = written else { return Ok(()) };
-    let fields = messages::fields(message);
-    for (key, value) in entries {
-        let path = if path.is_empty() { key.clone() } else { format!("{path}.{key}") };
-        let known = fields.iter().find(|field| field.json == *key || field.name == *key);
-        let Some(field) = known else {
-            return Err(unknown(&path, key, fields.iter().map(|field| field.json.as_str())));
-        };
-        let Some(inner) = &field.message else { continue };
-        match value {
-            Value::Array(elements) if field.is_list => {
-                for (at, element) in elements.iter().enumerate() {
-                    refuse_unknown(inner, element, &format!("{path}[{at}]"))?;
-                }
+/// The message in a body; nothing is a message without fields.
+pub(super) fn body<T: DeserializeOwned + Name>(bytes: &[u8]) -> Result<T, BadField> {
+    let text = text(if bytes.is_empty() { b"{}" } else { bytes })?;
+    let objects = screen::count_objects(&text).map_err(|why| bad("body", &why))?;
+    let mut written = serde_json::from_str(&text).map_err(|why| bad("body", &why))?;
+    Canonical { objects }.message(&T::full_name(), &mut written, "")?;
+    serde_json::from_value(written).map_err(|why| {
+        // The library repeats the value, whatever its length, before it says what it expected.
+        let why = why.to_string();
+        let why = match why.rsplit_once(", expected ") {
+            Some((found, expected)) => {
+                format!("{}, expected {}", Shortened(found), Shortened(expected))
             }
-            value => refuse_unknown(inner, value, &path)?,
-        }
-    }
-    Ok(())
+            None => Shortened(&why).to_string(),
+        };
+        bad("body", &why)
+    })
 }
 
 /// The refusal of `name`, with the one that was probably meant.
@@ -52,5 +53,9 @@ pub(super) fn unknown<'k>(
         Some(near) => format!("did you mean {near}?"),
         None => format!("expected one of [{}]", known.join(", ")),
     };
-    bad(path, &format!("not known here: {hint}"))
+    bad(&Shortened(path).to_string(), &format!("not known here: {hint}"))
+}
+
+fn too_many_objects() -> String {
+    format!("a body has at most {OBJECTS_MAX} JSON objects: send several requests")
 }

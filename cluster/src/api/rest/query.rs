@@ -5,6 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use axum::extract::Query as Pairs;
 use axum::http::request::Parts;
+use bridge_model::text::{BareNumber, Quoted, parse_bool, parse_duration};
 use proto::failure::BadField;
 use proto::field::bad;
 
@@ -46,9 +47,8 @@ impl Query {
     pub(super) fn flag(&self, name: &'static str) -> Result<bool, BadField> {
         match self.text(name).as_str() {
             "" => Ok(self.given.contains_key(name)),
-            "true" => Ok(true),
-            "false" => Ok(false),
-            other => Err(bad(name, &format!("{other:?} is neither true nor false"))),
+            text => parse_bool(text)
+                .ok_or_else(|| bad(name, &format!("{} is neither true nor false", Quoted(text)))),
         }
     }
 
@@ -61,10 +61,10 @@ impl Query {
         if text.is_empty() {
             return Ok(T::default());
         }
-        text.parse().map_err(|_| bad(name, &format!("{text:?} is not such a number")))
+        text.parse().map_err(|_| bad(name, &format!("{} is not such a number", Quoted(&text))))
     }
 
-    /// A duration such as `90s`, as proto3 JSON writes it.
+    /// A duration such as `90s` or `5m`.
     pub(super) fn duration(
         &self,
         name: &'static str,
@@ -73,10 +73,8 @@ impl Query {
         if text.is_empty() {
             return Ok(None);
         }
-        let value = serde_json::Value::String(text.clone());
-        let read = serde_json::from_value(value);
-        let why = format!("{text:?} is not a duration such as \"90s\"");
-        read.map(Some).map_err(|_| bad(name, &why))
+        let read = parse_duration(&text, BareNumber::Seconds).map_err(|why| bad(name, &why))?;
+        Ok(Some(read.into()))
     }
 
     /// Refuses what nobody asked for: a misspelt `validateOnly` must not change anything.

@@ -146,3 +146,10 @@ proptest! {
         prop_assert!(changed.encode_to_vec().len() < 1 << 20);
     }
 }
+
+#[test]
+fn the_path_allowed_also_sets_that_none_is_allowed() {
+    let none = v1::Trunk { allowed_none: Some(true), ..Default::default() };
+    let expected = v1::Trunk { allowed: Vec::new(), allowed_none: Some(true), ..trunk() };
+    assert_eq!(merged(&none, &["allowed"]), expected);
+}
