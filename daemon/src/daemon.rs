@@ -29,7 +29,7 @@ use crate::{sharing, socket, systemd};
 const LAST_REQUESTS: Duration = Duration::from_secs(1);
 /// How long a start waits for the cluster's first word.
 const FIRST_REVISION: Duration = Duration::from_secs(5);
-/// How long a stop waits until other hosts forward in its place, and how often it looks.
+/// How long a stop waits until other hosts forward in its place, with default fail-over timers, and how often it looks.
 const DRAIN: Duration = Duration::from_secs(2);
 const DRAIN_LOOK: Duration = Duration::from_millis(10);
 /// How long it then goes on for hosts that have not heard yet that another one forwards: what they send here
@@ -115,11 +115,10 @@ async fn drain(leases: &Keeper) {
             forwarded = true;
             tokio::time::sleep(DRAIN_LOOK).await;
         }
-        if forwarded {
-            tokio::time::sleep(LINGER).await;
-        }
+        let linger = if forwarded { LINGER } else { Duration::ZERO };
+        tokio::time::sleep(linger.max(leases.switchover_left())).await;
     };
-    if tokio::time::timeout(DRAIN, handed_over).await.is_err() {
+    if tokio::time::timeout(DRAIN + leases.timing().slack * 4, handed_over).await.is_err() {
         tracing::warn!("nobody took over what this host forwards");
     }
 }

@@ -44,13 +44,6 @@ use obedient::Obedient;
 use passing::Passing;
 use unusable::unusable;
 
-/// When nobody guards any more, this host waits for so long before it forwards without a lease: until then
-/// others may have one of an older epoch.
-const LAST_LEASES: Duration = Timing::STANDARD
-    .grace
-    .saturating_add(Timing::STANDARD.lease)
-    .saturating_add(Timing::STANDARD.gone);
-
 /// VIDs by gateway bridge.
 pub type Vids = BTreeMap<Name, VlanSet>;
 
@@ -120,6 +113,13 @@ struct State {
 }
 
 impl State {
+    /// The timers of the rights in force.
+    fn timing(&self) -> Timing {
+        self.rights
+            .as_ref()
+            .map_or_else(Timing::default, |rights| Timing::of(rights.term().failover))
+    }
+
     /// The number of a host among the members.
     fn member(&self, host: &Name) -> Option<NodeId> {
         self.hosts.iter().find(|(_, name)| *name == host).map(|(id, _)| *id)
@@ -185,6 +185,11 @@ impl Keeper {
             state.hosts = hosts;
             self.has_news.store(true, Ordering::Release);
         }
+    }
+
+    /// The timers of the rights in force.
+    pub fn timing(&self) -> Timing {
+        self.state.lock().timing()
     }
 
     // ---- for the control thread ----

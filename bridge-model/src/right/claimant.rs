@@ -7,8 +7,9 @@ use std::time::Duration;
 use super::guard::Guard;
 use super::peers::Peers;
 use super::pulse::{Echo, Verdict};
-use super::{Epoch, Gate, Incarnation, Line, Rights, Table, Term, Timing};
+use super::{DeriveTiming, Epoch, Gate, Incarnation, Line, Rights, Table, Term, Timing};
 use crate::replicated::NodeId;
+use crate::topology::Failover;
 use crate::types::Name;
 
 /// The end of what nobody guards: no process lasts so long (34 years).
@@ -24,6 +25,8 @@ pub(super) struct Evidence<'a> {
 /// What one host claims.
 #[derive(Debug)]
 pub(super) struct Claimant {
+    derive: DeriveTiming,
+    /// What the member runs with at present. The length of a lease comes from its term instead.
     pub(super) timing: Timing,
     pub(super) me: NodeId,
     pub(super) incarnation: Incarnation,
@@ -32,12 +35,14 @@ pub(super) struct Claimant {
     /// Those that all workers of the data plane run.
     pub(super) applied: Option<Arc<Rights>>,
     applied_at: Duration,
+    /// When it learned of each epoch that still matters.
+    learned_at: BTreeMap<Epoch, Duration>,
     /// The newest own stamp that a guard echoed, for each epoch that it vouched for.
     stamps: BTreeMap<(Epoch, NodeId), Duration>,
     /// Gates of the applied rights whose VIDs this host already forwarded under the previous ones.
     pub(super) retained: Vec<bool>,
-    /// Since when nothing but the skew keeps a gate of the applied rights closed.
-    pub(super) since: Vec<Option<Duration>>,
+    /// When each gate of the applied rights opens that nothing but the skew keeps closed.
+    pub(super) opens_at: Vec<Option<Duration>>,
     /// A lease of the applied epoch was there.
     has_held: bool,
     /// Until when a lease that is over may still come back.
@@ -52,22 +57,24 @@ pub(super) struct Claimant {
     unusable: BTreeSet<Name>,
     /// Hosts that cannot forward under the epoch before the applied one any more.
     cleared: BTreeSet<NodeId>,
-    /// When a majority of the guards of that epoch was first known not to echo a host for it any more.
+    /// When the last lease of that epoch ends, for hosts that a majority of its guards is known not to echo any more.
     unvouched: BTreeMap<NodeId, Duration>,
 }
 
 impl Claimant {
-    pub(super) const fn new(timing: Timing, me: NodeId, incarnation: Incarnation) -> Self {
+    pub(super) fn new(derive: DeriveTiming, me: NodeId, incarnation: Incarnation) -> Self {
         Self {
-            timing,
+            derive,
+            timing: derive(Failover::DEFAULT),
             me,
             incarnation,
             committed: None,
             applied: None,
             applied_at: Duration::ZERO,
+            learned_at: BTreeMap::new(),
             stamps: BTreeMap::new(),
             retained: Vec::new(),
-            since: Vec::new(),
+            opens_at: Vec::new(),
             has_held: false,
             excused: Duration::ZERO,
             released: false,
@@ -84,17 +91,19 @@ impl Claimant {
     }
 
     /// New rights are committed; the data plane does not run them yet.
-    pub(super) fn commit(&mut self, rights: Arc<Rights>) {
+    pub(super) fn commit(&mut self, now: Duration, rights: Arc<Rights>) {
+        self.learned_at.insert(rights.epoch(), now);
         self.committed = Some(rights);
         let first = self.claimed();
         self.stamps.retain(|(epoch, _), _| epoch.next() >= first);
+        self.learned_at.retain(|epoch, _| *epoch >= first);
     }
 
     /// All workers run the committed rights, and none those before.
     pub(super) fn apply(&mut self, now: Duration, retained: Vec<bool>) {
         self.applied.clone_from(&self.committed);
         self.applied_at = now;
-        self.since = vec![None; retained.len()];
+        self.opens_at = vec![None; retained.len()];
         self.has_held = retained.contains(&true);
         self.retained = retained;
         self.released = false;
@@ -141,27 +150,36 @@ impl Claimant {
         }
     }
 
-    /// The newest own stamp that a majority of a term's guards echoed for one of these epochs.
-    fn vouched(&self, term: &Term, epochs: &[Epoch]) -> Option<Duration> {
+    /// Until when a majority of a term's guards vouches for this host in one of these epochs, if an echoed stamp
+    /// is good for `lasts(stamp)`.
+    fn vouched(
+        &self,
+        term: &Term,
+        epochs: &[Epoch],
+        lasts: impl Fn(Duration) -> Duration,
+    ) -> Option<Duration> {
         if !term.is_guarded() {
             return Some(FOREVER);
         }
         term.guards.majority(|guard| {
-            epochs.iter().filter_map(|epoch| self.stamps.get(&(*epoch, guard)).copied()).max()
+            let stamps = epochs.iter().filter_map(|epoch| self.stamps.get(&(*epoch, guard)));
+            stamps.map(|stamp| *stamp + lasts(*stamp)).max()
         })
     }
 
     /// When the lease of a term ends (rule L1).
     pub(super) fn lease(&self, term: &Term) -> Option<Duration> {
-        Some(self.vouched(term, &[term.epoch])? + self.timing.lease)
+        self.vouched(term, &[term.epoch], |_| term.failover.lease())
     }
 
     /// When what this host forwards in two epochs has to end: it goes on as long as the guards of the
     /// first vouch for that, and no majority of those of the second can condemn it.
     pub(super) fn bridge(&self, old: &Term, new: &Term) -> Option<Duration> {
-        let first = self.vouched(old, &[old.epoch])?;
-        let second = self.vouched(new, &[old.epoch, new.epoch])?;
-        Some(first.min(second) + self.timing.lease)
+        let learned_at = self.learned_at.get(&new.epoch).copied().unwrap_or_default();
+        let (before, after) = (old.failover.lease(), new.failover.lease());
+        // For a heartbeat that did not know of the new term, guards wait the longer dead interval.
+        let lasts = |stamp| if stamp < learned_at { before.max(after) } else { after };
+        Some(self.lease(old)?.min(self.vouched(new, &[old.epoch, new.epoch], lasts)?))
     }
 
     /// When the last lease of the applied epoch ends.
@@ -209,8 +227,8 @@ impl Claimant {
     /// When, after `now`, time alone changes something.
     pub(super) fn due(&self, now: Duration) -> Option<Duration> {
         let lapse = self.held_until().filter(|_| !self.released);
-        let skew = self.since.iter().flatten().map(|since| *since + self.timing.skew);
-        let cleared = self.unvouched.values().map(|since| *since + self.timing.guard);
+        let skew = self.opens_at.iter().flatten().copied();
+        let cleared = self.unvouched.values().copied();
         let waits = [self.patience_end(), self.excused];
         skew.chain(cleared).chain(lapse).chain(waits).filter(|at| *at > now).min()
     }
@@ -280,10 +298,9 @@ impl Claimant {
         let holders: BTreeSet<NodeId> = holders.flat_map(|line| line.holders()).collect();
         for host in holders.difference(&self.cleared.clone()).copied() {
             if self.is_unvouched(evidence, old, host) {
-                self.unvouched.entry(host).or_insert(now);
+                self.unvouched.entry(host).or_insert(now + (self.derive)(old.failover).guard);
             }
-            let is_over =
-                self.unvouched.get(&host).is_some_and(|since| now >= *since + self.timing.guard);
+            let is_over = self.unvouched.get(&host).is_some_and(|end| now >= *end);
             let said_so = evidence.peers.get(host).is_some_and(|peer| {
                 let run = old.members.get(&host);
                 let is_restarted = run.is_none_or(|run| peer.incarnation > *run);

@@ -12,7 +12,7 @@ impl Claimant {
     /// Of the gates that the data plane runs, and of those that it is about to run.
     pub(super) fn openings(&mut self, now: Duration, evidence: Evidence<'_>) -> Vec<Opening> {
         let Some(rights) = self.applied.clone() else { return Vec::new() };
-        self.note_since(now, evidence, &rights);
+        self.note_openings(now, evidence, &rights);
         let lease = self.lease(rights.term());
         let bridge = rights.previous().and_then(|old| self.bridge(old, rights.term()));
         let until = |(index, gate): (usize, &Gate)| {
@@ -29,12 +29,12 @@ impl Claimant {
         openings
     }
 
-    /// Notes since when each gate could be open but for the skew.
-    fn note_since(&mut self, now: Duration, evidence: Evidence<'_>, rights: &Rights) {
+    /// Notes when each gate opens that only waits for the skew.
+    fn note_openings(&mut self, now: Duration, evidence: Evidence<'_>, rights: &Rights) {
         for (index, gate) in rights.gates().iter().enumerate() {
             let may = self.may(rights, index, gate) && self.is_clear(evidence, gate);
-            if let Some(since) = self.since.get_mut(index) {
-                *since = if may { since.or(Some(now)) } else { None };
+            if let Some(at) = self.opens_at.get_mut(index) {
+                *at = may.then(|| at.unwrap_or(now + self.timing.skew));
             }
         }
     }
@@ -61,10 +61,10 @@ impl Claimant {
     ) -> Option<Duration> {
         let is_given_up = self.released || self.given_up.contains(&gate.segment);
         let is_retained = self.retained.get(index) == Some(&true) && !is_given_up;
-        let since = self.since.get(index).copied().flatten();
-        let is_open = since.is_some_and(|since| now >= since + self.timing.skew);
+        let opens_at = self.opens_at.get(index).copied().flatten();
+        let is_open = opens_at.is_some_and(|at| now >= at);
         // Gained from nobody: no other host's frames can be under way.
-        let is_own = is_retained && since.is_some();
+        let is_own = is_retained && opens_at.is_some();
         let lease = lease.filter(|_| is_open || is_own);
         lease.max(bridge.filter(|_| is_retained))
     }

@@ -5,13 +5,27 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::pulse::{Echo, Pulse, Verdict};
-use super::{Epoch, Incarnation, Rights, Term, Timing};
+use super::{DeriveTiming, Epoch, Incarnation, Rights, Term, Timing};
 use crate::replicated::NodeId;
+
+/// When a member is condemned in a term, unless it is heard before.
+#[derive(Clone, Copy, Debug)]
+struct DeadTimer {
+    interval: Duration,
+    expires: Duration,
+}
+
+impl DeadTimer {
+    /// Never brings the end forward: a lease may rest on it.
+    fn restart(&mut self, now: Duration, interval: Duration) {
+        *self = Self { interval, expires: self.expires.max(now + interval) };
+    }
+}
 
 /// What one member knows as a guard.
 #[derive(Debug)]
 pub(super) struct Guard {
-    timing: Timing,
+    derive: DeriveTiming,
     me: NodeId,
     incarnation: Incarnation,
     rights: Option<Arc<Rights>>,
@@ -21,24 +35,24 @@ pub(super) struct Guard {
     grace_end: Duration,
     /// Hosts of epochs before this one are not echoed.
     floor: Epoch,
-    /// When each member was heard last.
-    heard: BTreeMap<NodeId, Duration>,
+    /// For each verdict that silence would lead to.
+    dead_timers: BTreeMap<Verdict, DeadTimer>,
     condemned: BTreeSet<Verdict>,
     /// Counts the changes of what is condemned.
     version: u32,
 }
 
 impl Guard {
-    pub(super) const fn new(timing: Timing, me: NodeId, incarnation: Incarnation) -> Self {
+    pub(super) const fn new(derive: DeriveTiming, me: NodeId, incarnation: Incarnation) -> Self {
         Self {
-            timing,
+            derive,
             me,
             incarnation,
             rights: None,
             remembers: false,
             grace_end: Duration::ZERO,
             floor: Epoch(0),
-            heard: BTreeMap::new(),
+            dead_timers: BTreeMap::new(),
             condemned: BTreeSet::new(),
             version: 0,
         }
@@ -79,13 +93,36 @@ impl Guard {
             rights.epoch()
         };
         self.floor = first;
-        self.grace_end = now + self.timing.grace;
+        let Timing { grace, guard: interval, .. } = self.of_both_terms(&rights);
+        self.grace_end = now + grace;
         self.condemned.retain(|verdict| verdict.epoch >= first);
         self.version = self.version.wrapping_add(1);
-        let members = rights.term().members.keys();
-        let members = members.chain(before.into_iter().flat_map(|term| term.members.keys()));
-        self.heard = members.map(|member| (*member, now)).collect();
+        let running = std::mem::take(&mut self.dead_timers);
+        for term in before.into_iter().chain([rights.term()]) {
+            for member in term.members.keys().copied() {
+                let verdict = Verdict { member, epoch: term.epoch };
+                let promised = running.get(&verdict).map_or(now, |timer| timer.expires);
+                let expires = promised.max(now + interval);
+                self.dead_timers.insert(verdict, DeadTimer { interval, expires });
+            }
+        }
         self.rights = Some(rights);
+    }
+
+    fn of_both_terms(&self, rights: &Rights) -> Timing {
+        let present = (self.derive)(rights.term().failover);
+        rights.previous().map_or(present, |old| present.blended((self.derive)(old.failover)))
+    }
+
+    /// A member that has not heard of the present term sends heartbeats, and holds its lease, by the previous one.
+    fn restart_dead_timers(&mut self, now: Duration, rights: &Rights, pulse: &Pulse) {
+        let longer = self.of_both_terms(rights).guard;
+        for term in rights.previous().into_iter().chain([rights.term()]) {
+            let is_known = term.epoch == rights.epoch() && pulse.committed >= term.epoch;
+            let interval = if is_known { (self.derive)(term.failover).guard } else { longer };
+            let timer = self.dead_timers.entry(Verdict { member: pulse.from, epoch: term.epoch });
+            timer.or_insert(DeadTimer { interval, expires: now }).restart(now, interval);
+        }
     }
 
     /// A member's pulse. What is answered, if anything.
@@ -105,7 +142,7 @@ impl Guard {
         if !is_waited_for || !(admitted || was_admitted) {
             return None;
         }
-        self.heard.insert(member, now);
+        self.restart_dead_timers(now, &rights, pulse);
         let is_clean = |epoch| !self.condemned.contains(&Verdict { member, epoch });
         let high = guards_now && admitted && is_clean(epoch);
         let low = old.filter(|term| was_admitted && is_clean(term.epoch)).map(|term| term.epoch);
@@ -125,29 +162,23 @@ impl Guard {
         if now >= self.grace_end {
             self.floor = rights.epoch();
         }
-        let silent: Vec<NodeId> = self
-            .heard
-            .iter()
-            .filter(|(_, heard)| now >= **heard + self.timing.guard)
-            .map(|(member, _)| *member)
-            .collect();
-        for member in silent {
-            self.heard.remove(&member);
-            for term in [Some(rights.term()), rights.previous()].into_iter().flatten() {
-                self.condemn(&rights, member, term.epoch);
-            }
+        let expired = self.dead_timers.iter().filter(|(_, timer)| now >= timer.expires);
+        let expired: Vec<Verdict> = expired.map(|(verdict, _)| *verdict).collect();
+        for verdict in expired {
+            self.dead_timers.remove(&verdict);
+            self.condemn(&rights, verdict.member, verdict.epoch);
         }
     }
 
     /// This member itself did not run for a while: what it did not hear, it cannot blame on others.
     pub(super) fn forgive(&mut self, now: Duration) {
-        self.heard.values_mut().for_each(|heard| *heard = now);
+        self.dead_timers.values_mut().for_each(|timer| timer.restart(now, timer.interval));
     }
 
     /// When [`Self::tick`] has something to do.
     pub(super) fn due(&self) -> Option<Duration> {
         let rights = self.rights.as_deref().filter(|_| self.acts())?;
-        let silence = self.heard.values().min().map(|heard| *heard + self.timing.guard);
+        let silence = self.dead_timers.values().map(|timer| timer.expires).min();
         let grace = (self.floor < rights.epoch()).then_some(self.grace_end);
         [silence, grace].into_iter().flatten().min()
     }

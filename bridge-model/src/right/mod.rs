@@ -26,6 +26,12 @@
 //! lease of it needs nobody's word and never ends, but its gates open by the same rule: when no other host is left
 //! in the epoch before. Until then the old guards vouch.
 //!
+//! The timers belong to the term, so a change of them is a change of epoch. A lease of a term lasts that term's
+//! lease, and no guard condemns in a term sooner than that term's dead interval: the argument above holds term by
+//! term. A guard waits for the longer dead interval of both terms until a member says that it knows the new one, and
+//! never brings a deadline forward. So a stamp from before a host learned of a term is good for the longer lease, which
+//! carries the host over to faster timers without a gap.
+//!
 //! Memory: rights name the [`Incarnation`] of each member. A process that is not the one named, because it
 //! restarted, neither claims nor guards, so what it forgot cannot matter.
 //!
@@ -52,7 +58,7 @@ pub use rights::{
     Gate, GateId, GuardSet, InvalidGuards, Line, Rights, Segments, Table, Term, TooManyLines,
 };
 pub use succession::Succession;
-pub use timing::Timing;
+pub use timing::{DeriveTiming, Timing};
 
 /// The number of a committed table of rights. Each is one more than the one before; 0: none yet.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]

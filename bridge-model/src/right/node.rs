@@ -8,9 +8,10 @@ use super::claimant::{Claimant, Evidence};
 use super::guard::Guard;
 use super::peers::{Freshness, PeerView, Peers};
 use super::pulse::{Echo, Flags, Pulse, Verdict};
-use super::{Epoch, GateId, Incarnation, Rights, Timing};
+use super::{DeriveTiming, Epoch, GateId, Incarnation, Rights, Timing};
 use crate::lacp::SharedLag;
 use crate::replicated::NodeId;
+use crate::topology::Failover;
 use crate::types::Name;
 
 /// Something that happens to a member.
@@ -18,6 +19,8 @@ use crate::types::Name;
 pub enum Event {
     /// The members to keep in touch with, itself or not.
     Contacts(BTreeSet<NodeId>),
+    /// The timers that the site asks for. They count only while no term has guards.
+    Configured(Failover),
     /// The cluster committed rights.
     Committed(Arc<Rights>),
     /// Every worker runs the tables of this epoch, and none those before. A member without a data
@@ -73,6 +76,9 @@ struct Announcing {
 /// A member's machine. Time is its own monotonic clock.
 #[derive(Debug)]
 pub struct Node {
+    derive: DeriveTiming,
+    configured: Failover,
+    /// What it runs with at present.
     timing: Timing,
     me: NodeId,
     incarnation: Incarnation,
@@ -95,13 +101,15 @@ pub struct Node {
 
 impl Node {
     /// A member that has just started.
-    pub fn new(now: Duration, me: NodeId, incarnation: Incarnation, timing: Timing) -> Self {
+    pub fn new(now: Duration, me: NodeId, incarnation: Incarnation, derive: DeriveTiming) -> Self {
         Self {
-            timing,
+            derive,
+            configured: Failover::DEFAULT,
+            timing: derive(Failover::DEFAULT),
             me,
             incarnation,
-            guard: Guard::new(timing, me, incarnation),
-            claimant: Claimant::new(timing, me, incarnation),
+            guard: Guard::new(derive, me, incarnation),
+            claimant: Claimant::new(derive, me, incarnation),
             peers: Peers::default(),
             contacts: BTreeSet::new(),
             readiness: Readiness::Starting,
@@ -119,16 +127,23 @@ impl Node {
     /// What has to be done about an event. Packets that wait are to be handed in before a tick.
     pub fn handle(&mut self, now: Duration, event: Event) -> Vec<Action> {
         // Whoever did not run has not listened either.
-        if self.last_run.is_some_and(|last| now > last + self.timing.pulse * 2) {
+        if self.last_run.is_some_and(|last| now > last + self.timing.stall) {
             self.guard.forgive(now);
             self.claimant.excuse(now);
         }
         self.last_run = Some(now);
         // Before anything that could look like an extension: what is over is over.
         self.claimant.give_up(now, Evidence { guard: &self.guard, peers: &self.peers });
+        let standing = self.standing();
         let answers = self.take(now, event);
+        self.follow_timers(now);
         self.guard.tick(now);
         self.note_hearing(now);
+        if self.standing() != standing && self.timing.pulse > Failover::DEFAULT.heartbeat_interval()
+        {
+            // Others wait for this news, and the next heartbeat may be seconds away.
+            self.next_pulse = now;
+        }
         let pulses = now >= self.next_pulse;
         if pulses {
             self.next_pulse = (self.next_pulse + self.timing.pulse).max(now);
@@ -145,6 +160,32 @@ impl Node {
             Action::Send(Box::new(pulse))
         }));
         actions
+    }
+
+    /// Runs with the timers of the committed term, blended with those of the previous one until the change is
+    /// over: nobody forwards by that term, and every member that is heard knows the new one.
+    fn follow_timers(&mut self, now: Duration) {
+        let rights = self.committed();
+        let term = rights.map(|rights| rights.term()).filter(|term| term.is_guarded());
+        let present = (self.derive)(term.map_or(self.configured, |term| term.failover));
+        let previous = rights.and_then(|rights| rights.previous()).filter(|old| old.is_guarded());
+        let timing = previous.map_or(present, |old| {
+            let blended = present.blended((self.derive)(old.failover));
+            let heard_since = now.saturating_sub(blended.gone);
+            let is_any_behind = || self.peers.is_any_behind(old.epoch.next(), heard_since);
+            let is_changing = blended != present && (!self.is_settled() || is_any_behind());
+            if is_changing { blended } else { present }
+        });
+        if timing.pulse < self.timing.pulse {
+            self.next_pulse = now;
+        }
+        self.timing = timing;
+        self.claimant.timing = timing;
+    }
+
+    /// The intervals that it runs with at present.
+    pub const fn timing(&self) -> Timing {
+        self.timing
     }
 
     /// When it wants [`Event::Tick`] at the latest.
@@ -247,6 +288,11 @@ impl Node {
         view
     }
 
+    /// What other members act on at once: the epoch that it claims, and the segments without a working trunk.
+    fn standing(&self) -> (Epoch, Vec<u16>) {
+        (self.claimed(), self.claimant.unusable())
+    }
+
     /// Takes an event in, and says what is answered at once.
     fn take(&mut self, now: Duration, event: Event) -> Vec<(NodeId, Flags, Option<Echo>)> {
         match event {
@@ -254,6 +300,7 @@ impl Node {
                 contacts.remove(&self.me);
                 self.contacts = contacts;
             }
+            Event::Configured(timers) => self.configured = timers,
             Event::Committed(rights) => self.commit(now, rights),
             Event::Applied(epoch) => self.apply(now, epoch),
             Event::Received(pulses) => {
@@ -274,7 +321,7 @@ impl Node {
         let first = self.claimed().min(rights.previous().map_or(rights.epoch(), |old| old.epoch));
         self.peers.forget_before(first);
         self.guard.commit(now, Arc::clone(&rights));
-        self.claimant.commit(rights);
+        self.claimant.commit(now, rights);
     }
 
     fn apply(&mut self, now: Duration, epoch: Epoch) {

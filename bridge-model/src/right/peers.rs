@@ -103,6 +103,11 @@ impl Peers {
         self.0.values().map(|peer| peer.committed).max().unwrap_or_default()
     }
 
+    /// Whether a member that was heard after `since` has not heard of `epoch` yet.
+    pub(super) fn is_any_behind(&self, epoch: Epoch, since: Duration) -> bool {
+        self.0.values().any(|peer| peer.committed < epoch && peer.heard >= since)
+    }
+
     /// Forgets verdicts of epochs that are over.
     pub(super) fn forget_before(&mut self, epoch: Epoch) {
         for peer in self.0.values_mut() {

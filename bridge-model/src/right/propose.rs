@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use super::{GuardSet, Incarnation, Line, PeerView, Rights, Segments, Table, Term, TooManyLines};
 use crate::election;
 use crate::replicated::NodeId;
-use crate::topology::VlanSet;
+use crate::topology::{Failover, VlanSet};
 use crate::types::{Name, VlanId};
 
 /// A trunk that could forward.
@@ -24,6 +24,8 @@ pub struct Candidate {
 pub struct Wanted {
     /// Who should guard.
     pub guards: GuardSet,
+    /// The timers that the site asks for.
+    pub failover: Failover,
     /// The trunks of each segment.
     pub segments: BTreeMap<Name, Vec<Candidate>>,
     /// How the members look ([`super::Node::view`]).
@@ -50,8 +52,14 @@ pub fn propose(present: Option<&Rights>, wanted: &Wanted) -> Result<Option<Term>
         let segment = Segment::new(wanted, (&old, &members), place, candidates);
         segments.insert(name.clone(), Table::new(segment.lines(old.segments.get(name)))?);
     }
-    let (guards, passed_over) = (wanted.guards.clone(), BTreeSet::new());
-    let next = Term { epoch: old.epoch.next(), guards, members, segments, passed_over };
+    let next = Term {
+        epoch: old.epoch.next(),
+        guards: wanted.guards.clone(),
+        members,
+        segments,
+        passed_over: BTreeSet::new(),
+        failover: wanted.failover,
+    };
     Ok(wanted.is_worth(&old, &next).then_some(next))
 }
 
@@ -74,7 +82,9 @@ pub fn conclude(
         segments.insert(name.clone(), Table::new(lines)?);
     }
     let members = wanted.members(old);
-    Ok(Term { epoch: old.epoch.next(), members, segments, ..Term::default() })
+    // The timers only say how long the last leases may still last.
+    let failover = old.failover;
+    Ok(Term { epoch: old.epoch.next(), members, segments, failover, ..Term::default() })
 }
 
 impl Wanted {
@@ -82,6 +92,7 @@ impl Wanted {
     /// again, and may not within an epoch: it has restarted, was condemned, or has given up a segment whose trunk is back.
     pub fn is_worth(&self, old: &Term, next: &Term) -> bool {
         let differs = next.guards != old.guards
+            || next.failover != old.failover
             || next.members != old.members
             || next.segments != old.segments;
         let is_back = |(member, view): (&NodeId, &PeerView)| {

@@ -6,7 +6,7 @@ use arrayvec::ArrayVec;
 
 use super::{Epoch, Incarnation};
 use crate::replicated::NodeId;
-use crate::topology::VlanSet;
+use crate::topology::{Failover, VlanSet};
 use crate::types::{Name, VlanId};
 
 /// The most guards that there are.
@@ -171,6 +171,8 @@ pub struct Term {
     /// Without guards, who forwards follows from the site in the end. These hosts had no part when the
     /// guards went: of what others carry, too, they forward nothing before there are guards again.
     pub passed_over: BTreeSet<Name>,
+    /// The timers that its leases and verdicts go by.
+    pub failover: Failover,
 }
 
 impl Term {

@@ -1,26 +1,32 @@
-//! How long everything takes, and why.
+//! Every fail-over timer, derived from the site's heartbeat interval and multiplier.
 
 use std::time::Duration;
+
+use crate::topology::Failover;
 
 /// Clock rates of two members differ from true time by at most this, in millionths. Crystals keep
 /// within 100; a clock that is being slewed by 500 on top still fits.
 const DRIFT_PPM: u32 = 1000;
 /// From the test of a burst against its gate until the last frame has left the card.
 const TRANSMIT: Duration = Duration::from_millis(1);
+/// The least margin between a lease and the dead interval, and the least skew.
+const MIN_MARGIN: Duration = Duration::from_millis(2);
 
-/// Intervals of the machines.
+/// Intervals of the machines. The figures are those of the default timers, 5 ms x 4.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Timing {
-    /// Between two pulses to one member: 5 ms, so that a lease outlives two lost ones.
+    /// Between two heartbeats to one member: 5 ms, so that a lease outlives two lost ones.
     pub pulse: Duration,
     /// How long after its own stamp a lease ends (rule L1): 20 ms.
     pub lease: Duration,
-    /// After which silence a guard condemns (rule G): more than a lease by the drift of two clocks and a
-    /// transmission, 22 ms.
+    /// The dead interval, after which a guard condemns (rule G): more than a lease by the drift of two clocks
+    /// and a transmission, 22 ms.
     pub guard: Duration,
     /// From the proof that another host stopped until the gate opens: a copy of a frame that the other
     /// host forwarded last may still be under way to this one, 2 ms.
     pub skew: Duration,
+    /// A member that did not run for longer than this was stalled, and blames nobody for the silence: 10 ms.
+    pub stall: Duration,
     /// How long guards vouch for hosts that have not applied a new epoch: time to compile it, 2 s.
     pub grace: Duration,
     /// Between two announcements of a new verdict to a member that has not acknowledged it: 1 ms.
@@ -29,44 +35,114 @@ pub struct Timing {
     pub announce_for: Duration,
     /// After which silence a member counts as gone, for proposals only: 50 ms.
     pub gone: Duration,
-    /// How long a member has to be heard without a break before it is given a part: 1 s.
+    /// How long a member has to be heard without a break before it is given a part: 1 s. Longer than
+    /// `gone`, or a single heartbeat would do.
     pub steady: Duration,
     /// How long a claimant waits for its first lease of an epoch before it gives up its part, and for another one
     /// where no backup could take over: 200 ms.
     pub patience: Duration,
+    /// How much longer the lease is than the default one: zero. A site with such timers expects threads to be
+    /// late by this much, so every time-out that waits for another thread or host adds a multiple of it.
+    pub slack: Duration,
 }
 
 impl Timing {
-    /// The intervals that everything runs with.
-    pub const STANDARD: Self = Self {
-        pulse: Duration::from_millis(5),
-        lease: Duration::from_millis(20),
-        guard: Duration::from_millis(22),
-        skew: Duration::from_millis(2),
-        grace: Duration::from_secs(2),
-        announce: Duration::from_millis(1),
-        announce_for: Duration::from_millis(50),
-        gone: Duration::from_millis(50),
-        steady: Duration::from_secs(1),
-        patience: Duration::from_millis(200),
-    };
+    /// The intervals that follow from a site's setting.
+    pub fn of(timers: Failover) -> Self {
+        let (pulse, lease) = (timers.heartbeat_interval(), timers.lease());
+        let margin = (lease / 10).max(MIN_MARGIN);
+        let slack = lease.saturating_sub(Failover::DEFAULT.lease());
+        Self {
+            pulse,
+            lease,
+            guard: lease + margin,
+            skew: margin,
+            stall: lease / 2,
+            grace: Duration::from_secs(2) + slack * 3,
+            announce: pulse / 5,
+            announce_for: pulse * 10,
+            gone: lease * 5 / 2,
+            steady: Duration::from_secs(1).max(lease * 3),
+            patience: Duration::from_millis(200) + slack * 3,
+            slack,
+        }
+    }
+
+    /// What suits members on either side of a change of the timers: speak as often as the faster ones expect,
+    /// and wait as long as the slower ones need. Leases and verdicts go by their own term instead.
+    #[must_use]
+    pub fn blended(self, other: Self) -> Self {
+        Self {
+            pulse: self.pulse.min(other.pulse),
+            stall: self.stall.min(other.stall),
+            announce: self.announce.min(other.announce),
+            lease: self.lease.max(other.lease),
+            guard: self.guard.max(other.guard),
+            skew: self.skew.max(other.skew),
+            grace: self.grace.max(other.grace),
+            announce_for: self.announce_for.max(other.announce_for),
+            gone: self.gone.max(other.gone),
+            steady: self.steady.max(other.steady),
+            patience: self.patience.max(other.patience),
+            slack: self.slack.max(other.slack),
+        }
+    }
 
     /// The shortest guard timer with which two hosts never forward at one instant.
     pub const fn least_guard(lease: Duration) -> Duration {
         let micros = lease.as_micros() * (1_000_000 + DRIFT_PPM as u128);
         let drifted = micros.div_ceil(1_000_000 - DRIFT_PPM as u128);
-        #[expect(clippy::cast_possible_truncation, reason = "a lease is milliseconds")]
+        #[expect(clippy::cast_possible_truncation, reason = "a lease is seconds at most")]
         Duration::from_micros(drifted as u64).saturating_add(TRANSMIT)
     }
 }
 
 impl Default for Timing {
     fn default() -> Self {
-        Self::STANDARD
+        Self::of(Failover::DEFAULT)
     }
 }
 
-const _: () = {
-    let least = Timing::least_guard(Timing::STANDARD.lease);
-    assert!(Timing::STANDARD.guard.as_nanos() >= least.as_nanos());
-};
+/// How a member gets from a setting to its intervals: [`Timing::of`], except in simulations.
+pub type DeriveTiming = fn(Failover) -> Timing;
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_default_timers_are_those_of_the_first_release() {
+        let ms = Duration::from_millis;
+        let expected = Timing {
+            pulse: ms(5),
+            lease: ms(20),
+            guard: ms(22),
+            skew: ms(2),
+            stall: ms(10),
+            grace: ms(2000),
+            announce: ms(1),
+            announce_for: ms(50),
+            gone: ms(50),
+            steady: ms(1000),
+            patience: ms(200),
+            slack: ms(0),
+        };
+        assert_eq!(Timing::default(), expected);
+    }
+
+    #[test]
+    fn every_accepted_setting_keeps_the_safety_inequality() {
+        let mut accepted = 0;
+        for interval in (0..=10_001).map(Duration::from_millis) {
+            let settings = (0..=256).filter_map(|count| Failover::new(interval, count).ok());
+            for timing in settings.map(Timing::of) {
+                assert!(timing.guard >= Timing::least_guard(timing.lease), "{timing:?}");
+                assert!(timing.pulse < timing.stall, "an idle member is not stalled: {timing:?}");
+                assert!(timing.pulse + timing.stall < timing.lease, "{timing:?}");
+                assert!(timing.guard < timing.gone && timing.gone < timing.steady, "{timing:?}");
+                accepted += 1;
+            }
+        }
+        assert!(accepted > 100_000);
+    }
+}

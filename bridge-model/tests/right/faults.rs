@@ -3,6 +3,8 @@
 use std::collections::BTreeSet;
 use std::ops::Range;
 
+use bridge_model::topology::Failover;
+
 use crate::world::{MS, Random};
 
 /// How long a fault of the network lasts that ends at all.
@@ -101,6 +103,12 @@ pub(crate) struct Plan {
     loss: u64,
     /// When too few members are left to guard. From then on member 1 is to forward everything, for good.
     pub(crate) retire: Option<u64>,
+    /// The timers of the first term.
+    pub(crate) timers: Failover,
+    /// When the site asks for which other ones, in order.
+    pub(crate) retimed: Vec<(u64, Failover)>,
+    /// A planted mistake: members take the previous term to have had the timers of the present one.
+    pub(crate) forgets_old_timers: bool,
 }
 
 impl Plan {
@@ -154,7 +162,19 @@ impl Plan {
         };
         let heal = if heals { heal } else { u64::MAX };
         let trunks = Self::trunks(fault, begin..back, random);
-        Self { begin, heal, cut, crash, pause, trunks, loss, retire: None }
+        Self {
+            begin,
+            heal,
+            cut,
+            crash,
+            pause,
+            trunks,
+            loss,
+            retire: None,
+            timers: Failover::DEFAULT,
+            retimed: Vec::new(),
+            forgets_old_timers: false,
+        }
     }
 
     fn trunks(fault: Fault, flap: Range<u64>, random: &mut Random) -> Vec<(u64, Range<u64>)> {
@@ -171,6 +191,26 @@ impl Plan {
             }
             _ => Vec::new(),
         }
+    }
+
+    /// The timers that the site asks for at this time.
+    pub(crate) fn timers_at(&self, now: u64) -> Failover {
+        self.retimed.iter().rfind(|(at, _)| *at <= now).map_or(self.timers, |(_, timers)| *timers)
+    }
+
+    /// The same faults on a network that loses nothing else.
+    pub(crate) fn lossless(self) -> Self {
+        Self { loss: 0, ..self }
+    }
+
+    /// The same faults, this much later.
+    pub(crate) fn delayed(mut self, by: u64) -> Self {
+        let later = |time: &mut u64| *time = time.saturating_add(by);
+        let pause = self.pause.iter_mut().chain(&mut self.trunks);
+        pause.flat_map(|(_, span)| [&mut span.start, &mut span.end]).for_each(later);
+        self.crash.iter_mut().filter_map(|(_, back)| back.as_mut()).for_each(later);
+        [&mut self.begin, &mut self.heal].into_iter().for_each(later);
+        self
     }
 
     /// Whether a packet gets through at this time, but for loss.

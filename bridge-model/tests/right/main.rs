@@ -12,4 +12,6 @@ mod rules;
 #[cfg(test)]
 mod statistics;
 #[cfg(test)]
+mod timers;
+#[cfg(test)]
 mod world;

@@ -25,7 +25,7 @@ struct Member {
 impl Member {
     fn new(me: u64, run: u64) -> Self {
         let now = Duration::from_secs(1);
-        let node = Node::new(now, NodeId(me), Incarnation(run), Timing::STANDARD);
+        let node = Node::new(now, NodeId(me), Incarnation(run), Timing::of);
         let mut member = Self { me, node, now, sent: Vec::new(), sequence: 0 };
         member.event(Event::Contacts([1, 2, 3].map(NodeId).into()));
         member.event(Event::Committed(Arc::new(Rights::new(first_term(1), None))));
@@ -93,7 +93,7 @@ impl Member {
     /// Runs for so many pulses with nobody but the witness.
     fn run_with_witness(&mut self, pulses: u32, condemns: bool) {
         for _ in 0..pulses {
-            self.wait(Timing::STANDARD.pulse);
+            self.wait(Timing::default().pulse);
             self.hear_witness(condemns);
         }
     }
@@ -326,6 +326,6 @@ fn a_member_is_steady_where_nobody_guards_so_that_guards_can_be_chosen_again() {
     let none = Term { epoch: Epoch(2), ..Term::default() };
     member.event(Event::Committed(Arc::new(Rights::new(none, Some(first_term(1))))));
     member.event(Event::Applied(Epoch(2)));
-    member.wait(Timing::STANDARD.steady + 10 * MS);
+    member.wait(Timing::default().steady + 10 * MS);
     assert!(is_steady(&member));
 }

@@ -1,6 +1,9 @@
 //! Many seeds of each class of faults, and what they have to satisfy.
 
-use bridge_model::right::Timing;
+use std::time::Duration;
+
+use bridge_model::right::{DeriveTiming, Timing};
+use bridge_model::topology::Failover;
 
 use crate::faults::{Fault, Plan};
 use crate::world::{MS, Random, VIDS, World};
@@ -14,18 +17,18 @@ const END: u64 = 1400 * MS;
 const TAKEOVER: u64 = 50 * MS;
 
 /// As in production, but for what would only make the runs longer.
-const TIMING: Timing = Timing {
-    grace: std::time::Duration::from_millis(200),
-    steady: std::time::Duration::from_millis(100),
-    ..Timing::STANDARD
+pub(crate) const TIMING: DeriveTiming = |timers| {
+    let timing = Timing::of(timers);
+    let grace = Duration::from_millis(200) + timing.slack * 3;
+    Timing { grace, steady: timing.steady.min(timing.lease * 5), ..timing }
 };
 
-fn seeds() -> u64 {
+pub(crate) fn seeds() -> u64 {
     let given = std::env::var("SLUICE_RIGHT_SEEDS").ok();
     given.map_or(SEEDS, |text| text.parse().expect("SLUICE_RIGHT_SEEDS is a number"))
 }
 
-fn run(fault: Fault, seed: u64, timing: Timing, has_log: bool) -> (World, Plan) {
+fn run(fault: Fault, seed: u64, timing: DeriveTiming, has_log: bool) -> (World, Plan) {
     let mut random = Random::new(seed << 8 | fault as u64);
     let plan = Plan::new(fault, &mut random);
     let mut world = World::new(random, plan.clone(), timing, has_log);
@@ -142,7 +145,7 @@ fn a_seed_that_is_asked_for_is_shown() {
 
 #[test]
 fn a_guard_that_condemns_before_a_lease_can_have_ended_is_caught() {
-    let timing = Timing { guard: TIMING.lease * 3 / 5, ..TIMING };
+    let timing = |timers: Failover| Timing { guard: timers.lease() * 3 / 5, ..TIMING(timers) };
     let count = seeds().max(40);
     let overlaps = |seed: &u64| {
         let (world, _) = run(Fault::Mixture, *seed, timing, false);

@@ -8,8 +8,8 @@ use std::time::Duration;
 use bridge_model::compile::Link;
 use bridge_model::replicated::NodeId;
 use bridge_model::right::{
-    Action, Candidate, Epoch, Event, GateId, GuardSet, Incarnation, Line, Node, Pulse, Readiness,
-    Rights, Table, Term, Timing, Wanted, conclude, propose,
+    Action, Candidate, DeriveTiming, Epoch, Event, GateId, GuardSet, Incarnation, Line, Node,
+    Pulse, Readiness, Rights, Table, Term, Wanted, conclude, propose,
 };
 use bridge_model::types::{Name, VlanId};
 
@@ -146,7 +146,7 @@ pub(crate) type Span = (u64, u64, u64);
 pub(crate) struct World {
     random: Random,
     plan: Plan,
-    timing: Timing,
+    timing: DeriveTiming,
     has_log: bool,
     log: Vec<Arc<Rights>>,
     proposed: Option<u64>,
@@ -183,7 +183,7 @@ pub(crate) fn first_term(epoch: u64) -> Term {
 }
 
 impl World {
-    pub(crate) fn new(mut random: Random, plan: Plan, timing: Timing, has_log: bool) -> Self {
+    pub(crate) fn new(mut random: Random, plan: Plan, timing: DeriveTiming, has_log: bool) -> Self {
         let host = |random: &mut Random| Host {
             clock: Clock {
                 offset: random.below(1_000_000 * MS),
@@ -199,7 +199,8 @@ impl World {
             forwards: BTreeMap::new(),
         };
         let hosts = MEMBERS.map(|member| (member, host(&mut random))).into();
-        let log = vec![Arc::new(Rights::new(first_term(1), None))];
+        let first = Term { failover: plan.timers, ..first_term(1) };
+        let log = vec![Arc::new(Rights::new(first, None))];
         let mut world = Self {
             random,
             plan,
@@ -450,6 +451,7 @@ impl World {
         let wanted = Wanted {
             guards: GuardSet::new(MEMBERS.map(NodeId)).unwrap(),
             segments: [(segment(), vec![candidate(1), candidate(2)])].into(),
+            failover: self.plan.timers_at(now),
             view: node.view(host.clock.read(now)),
             fallen: node.fallen(),
             doubted: node.doubted(host.clock.read(now)),
@@ -463,7 +465,11 @@ impl World {
             _ => propose(Some(newest), &wanted).unwrap(),
         };
         if let Some(term) = term {
-            let rights = Arc::new(Rights::new(term, Some(newest.term().clone())));
+            let mut previous = newest.term().clone();
+            if self.plan.forgets_old_timers {
+                previous.failover = term.failover;
+            }
+            let rights = Arc::new(Rights::new(term, Some(previous)));
             let lines = VIDS.map(|raw| rights.term().segments[&segment()].line(vid(raw)));
             let members = &rights.term().members;
             let told = format!("member {member}: {} {lines:?} {members:?}", rights.epoch());
@@ -502,6 +508,16 @@ impl World {
             covered = covered.max(until);
         }
         longest.max(end.saturating_sub(covered))
+    }
+
+    /// The newest term of the log.
+    pub(crate) fn term(&self) -> &Term {
+        self.log.last().unwrap().term()
+    }
+
+    /// The heartbeat interval that each running member keeps.
+    pub(crate) fn heartbeat_intervals(&self) -> BTreeSet<Duration> {
+        self.hosts.values().filter_map(|host| Some(host.node.as_ref()?.timing().pulse)).collect()
     }
 
     /// The newest epoch of the log.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{NodeId, Replicated};
-use bridge_model::right::{Epoch, Rights};
+use bridge_model::right::{Epoch, Rights, Timing};
 use tokio::time::Instant;
 
 use crate::leases::{Leases, Overview};
@@ -30,7 +30,8 @@ pub(super) async fn run(node: Node, me: Identity, leases: Option<Leases>) {
         quiet_since = is_quiet.then(|| quiet_since.unwrap_or_else(Instant::now));
         // Others hear from the leader that they are to forward now, and must not have to wait for the next one.
         let is_done = || leases.as_ref().is_none_or(|one| have_taken_over(&state, &one.overview()));
-        let may_go = |since: Instant| since.elapsed() >= PATIENCE || is_done();
+        let patience = PATIENCE + Timing::of(state.topology.failover_timers()).slack * 3;
+        let may_go = |since: Instant| since.elapsed() >= patience || is_done();
         let goes = quiet_since.is_some_and(may_go);
         if goes {
             // Nobody may be there to take it, and then it is good that this one has it.

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bridge_model::replicated::{Action, Drain, Members, NodeId, Replicated};
 use bridge_model::right::{Epoch, Incarnation, PeerView, Rights, Term};
-use bridge_model::topology::Topology;
+use bridge_model::topology::{Failover, Topology};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
@@ -107,6 +107,7 @@ struct Known {
     resolved: Option<Instant>,
     epoch: Option<Epoch>,
     is_told: bool,
+    failover: Failover,
     failed: Failed,
     /// The log index of the newest drill.
     drill: u64,
@@ -114,7 +115,7 @@ struct Known {
     seen: Option<(Seen, Option<Term>)>,
 }
 
-/// A site, as far as it says who could forward. VLAN links do not: trunks without an allowed list take every VID.
+/// A site, as far as it says who could forward and by which timers. VLAN links do not: trunks without an allowed list take every VID.
 struct Trunks(Arc<Topology>);
 
 impl PartialEq for Trunks {
@@ -124,6 +125,7 @@ impl PartialEq for Trunks {
             || one.gateway_bridges == other.gateway_bridges
                 && one.trunks == other.trunks
                 && one.lags == other.lags
+                && one.failover == other.failover
     }
 }
 
@@ -149,6 +151,10 @@ impl Feeder {
         else {
             return;
         };
+        let failover = state.topology.failover_timers();
+        if std::mem::replace(&mut self.known.failover, failover) != failover {
+            self.leases.tell(Order::Configured(failover));
+        }
         let epoch = state.rights.as_deref().map(Rights::epoch);
         if epoch > self.known.epoch || !self.known.is_told {
             self.known.epoch = epoch;

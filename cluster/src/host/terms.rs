@@ -85,7 +85,8 @@ fn wanted(state: &Replicated, overview: &Overview, guards: GuardSet) -> Wanted {
         drained.flags.draining = true;
     }
     let (fallen, doubted) = (overview.failed.members.clone(), overview.doubted.clone());
-    Wanted { guards, segments: segments(state), view, fallen, doubted }
+    let failover = state.topology.failover_timers();
+    Wanted { guards, failover, segments: segments(state), view, fallen, doubted }
 }
 
 /// Two cannot tell a dead host from a cut link, so who forwards follows from the site again: but for the hosts that
@@ -259,6 +260,24 @@ trunks:
 
         grant(&mut state, second);
         assert_eq!(next_term(&state, &overview(3, 2)), None, "it serves");
+    }
+
+    #[test]
+    fn other_timers_in_the_site_make_one_new_term_that_moves_nothing() {
+        let mut state = state(&TRIO);
+        for epoch in [0, 1] {
+            let term = next_term(&state, &overview(3, epoch)).unwrap();
+            grant(&mut state, term);
+        }
+        let slow = format!("{SITE}failover: {{heartbeatInterval: 100ms, multiplier: 10}}");
+        state.topology = Arc::new(site::parse("site.yaml", &slow).unwrap());
+
+        let term = next_term(&state, &overview(3, 2)).unwrap();
+
+        assert_eq!(term.failover.lease(), Duration::from_secs(1));
+        assert_eq!(term.segments, state.rights.as_ref().unwrap().term().segments);
+        grant(&mut state, term);
+        assert_eq!(next_term(&state, &overview(3, 3)), None);
     }
 
     #[test]

@@ -17,8 +17,9 @@ use bridge_model::handover::FrameDigest;
 use bridge_model::lacp::SharedLag;
 use bridge_model::replicated::NodeId;
 use bridge_model::right::{
-    Epoch, GateId, Incarnation, PeerView, PulseKey, Readiness, Rights, Succession, Timing,
+    Epoch, GateId, Incarnation, PeerView, PulseKey, Readiness, Rights, Succession,
 };
+use bridge_model::topology::Failover;
 use bridge_model::types::Name;
 use parking_lot::Mutex;
 
@@ -93,6 +94,8 @@ pub enum Order {
     },
     /// Where the others are.
     Members(BTreeMap<NodeId, SocketAddr>),
+    /// The timers that the site asks for.
+    Configured(Failover),
     /// The rights in force.
     Committed(Option<Arc<Rights>>),
     /// Every worker runs the tables of this epoch and none those before.
@@ -168,8 +171,7 @@ impl Leases {
         let (ordered, failed) = (Bell::new()?, Bell::new()?);
         let (orders, overview) = (Inbox::default(), Mutex::default());
         let desk = Arc::new(Desk { orders, ordered, overview, failed });
-        let (timing, given) = ((Timing::STANDARD, witness), Arc::clone(&desk));
-        let thread = thread::Thread::new((listen, clock), timing, given);
+        let thread = thread::Thread::new((listen, clock), witness, Arc::clone(&desk));
         std::thread::Builder::new().name("sluice-lease".to_owned()).spawn(move || thread.run())?;
         Ok(Self(desk))
     }

@@ -12,6 +12,7 @@ use bridge_model::replicated::NodeId;
 use bridge_model::right::{
     Action, Epoch, Event, MAX_LEN, Node, Pulse, PulseKey, Readiness, Rights, Timing,
 };
+use bridge_model::topology::Failover;
 use bridge_model::types::Name;
 use nix::poll::{PollFd, PollFlags, ppoll};
 use nix::sys::time::TimeSpec;
@@ -28,7 +29,7 @@ const IDLE: Duration = Duration::from_millis(20);
 const SHOW: Duration = Duration::from_millis(10);
 /// How often it is tried to open the socket.
 const RETRY: Duration = Duration::from_secs(1);
-/// How long a member fails on purpose: all guards have condemned it by then, and its backups forward.
+/// How long a member fails on purpose, with default timers: all guards have condemned it by then, and its backups forward.
 const DRILL: Duration = Duration::from_millis(200);
 /// For how long the longest time between two turns is remembered.
 const HELD_UP: Duration = Duration::from_secs(1);
@@ -38,7 +39,6 @@ const BATCH: usize = 64;
 pub(super) struct Thread {
     listen: SocketAddr,
     clock: Monotonic,
-    timing: Timing,
     is_witness: bool,
     desk: Arc<Desk>,
     socket: Option<UdpSocket>,
@@ -80,6 +80,7 @@ struct Known {
     members: BTreeMap<NodeId, SocketAddr>,
     /// The cluster has said whether there are rights.
     is_told: bool,
+    configured: Failover,
     rights: Option<Arc<Rights>>,
     applied: Epoch,
     unusable: BTreeSet<Name>,
@@ -90,14 +91,13 @@ struct Known {
 impl Thread {
     pub(super) fn new(
         (listen, clock): (SocketAddr, Monotonic),
-        (timing, is_witness): (Timing, bool),
+        is_witness: bool,
         desk: Arc<Desk>,
     ) -> Self {
         let readiness = if is_witness { Readiness::Ready } else { Readiness::Starting };
         Self {
             listen,
             clock,
-            timing,
             is_witness,
             desk,
             socket: None,
@@ -232,10 +232,11 @@ impl Thread {
             }
             Order::Begin { me, incarnation, key } => {
                 // Whatever this process was before, it is another one now, with nothing open.
-                self.part = Some((Node::new(now, me, incarnation, self.timing), *key));
+                self.part = Some((Node::new(now, me, incarnation, Timing::of), *key));
                 self.failed = Failed::default();
                 let known = std::mem::take(&mut self.known);
                 self.known.readiness = known.readiness;
+                self.follow(now, Order::Configured(known.configured));
                 self.follow(now, Order::Members(known.members));
                 if known.is_told {
                     self.follow(now, Order::Committed(known.rights));
@@ -248,6 +249,10 @@ impl Thread {
             Order::Members(members) => {
                 self.tell(now, Event::Contacts(members.keys().copied().collect()));
                 self.known.members = members;
+            }
+            Order::Configured(timers) => {
+                self.known.configured = timers;
+                self.tell(now, Event::Configured(timers));
             }
             Order::Committed(rights) => {
                 if let Some(gates) = &mut self.gates {
@@ -277,7 +282,9 @@ impl Thread {
             }
             Order::Drill(segment) => {
                 tracing::warn!(?segment, "this host fails on purpose");
-                self.drill = Some((segment, now + DRILL));
+                let slack =
+                    self.part.as_ref().map_or(Duration::ZERO, |(node, _)| node.timing().slack);
+                self.drill = Some((segment, now + DRILL + slack * 2));
                 self.tell_unusable(now);
             }
             Order::Readiness(readiness) => {

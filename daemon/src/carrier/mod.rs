@@ -73,6 +73,8 @@ struct Guarded {
     cables: Links,
     /// Those that are to be down now, since a worker stands still.
     down: Links,
+    /// What the site's fail-over timers add to every patience.
+    slack: Duration,
 }
 
 impl Guarded {
@@ -80,6 +82,7 @@ impl Guarded {
     fn of<'a>(shared: &'a Shared, leases: &Keeper) -> (Self, BTreeSet<&'a Path>) {
         let site = shared.site();
         let (mut guarded, mut connected) = (Self::default(), BTreeSet::new());
+        guarded.slack = leases.timing().slack;
         let transit = transit::members(&site.topology, &site.view);
         for trunk in site.topology.trunks.values().filter(|trunk| trunk.admin.is_up()) {
             let hosts = site.topology.lag_of_trunk(trunk).map(Lag::hosts).unwrap_or_default();
@@ -108,8 +111,9 @@ impl Guarded {
     fn line(&self) -> String {
         let list =
             |links: &Links| links.iter().map(ToString::to_string).collect::<Vec<_>>().join(",");
-        let Self { all, shared, cables, down } = self;
-        format!("{} {} {} {}", list(all), list(shared), list(cables), list(down))
+        let Self { all, shared, cables, down, slack } = self;
+        let lists = [all, shared, cables, down].map(list).join(" ");
+        format!("{} {lists}", slack.as_millis())
     }
 
     /// The opposite of [`Self::line`]; `None` for anything else.
@@ -117,13 +121,16 @@ impl Guarded {
         let list = |text: &str| -> Option<Links> {
             text.split(',').filter(|part| !part.is_empty()).map(|part| part.parse().ok()).collect()
         };
-        let mut lists = line.split(' ').map(list);
+        let (slack, lists) = line.split_once(' ')?;
+        let slack = Duration::from_millis(slack.parse().ok()?);
+        let mut lists = lists.split(' ').map(list);
         let mut next = || lists.next().flatten();
-        Some(Self { all: next()?, shared: next()?, cables: next()?, down: next()? })
+        Some(Self { all: next()?, shared: next()?, cables: next()?, down: next()?, slack })
     }
 
     /// What is down once nothing has moved for so long.
     fn lost(&self, silence: Duration, patience: Duration) -> Links {
+        let silence = silence.saturating_sub(self.slack);
         if silence < patience {
             return Links::new();
         }
@@ -361,7 +368,8 @@ mod tests {
     #[test]
     fn what_is_guarded_survives_the_wire() {
         let (shared, cables, down) = (Links::from([17]), Links::from([4, 5]), Links::from([17]));
-        let some = Guarded { all: Links::from([3, 4, 5, 17]), shared, cables, down };
+        let slack = Duration::from_millis(980);
+        let some = Guarded { all: Links::from([3, 4, 5, 17]), shared, cables, down, slack };
         for guarded in [Guarded::default(), some] {
             assert_eq!(Guarded::parse(&guarded.line()), Some(guarded));
         }
@@ -375,6 +383,14 @@ mod tests {
         assert_eq!(guarded.lost(PATIENCE, PATIENCE), Links::from([1]));
         assert_eq!(guarded.lost(PATIENCE, PATIENCE_BUSY), Links::new());
         assert_eq!(guarded.lost(PATIENCE_CABLE, PATIENCE), Links::from([1, 2]));
+    }
+
+    #[test]
+    fn slow_failover_timers_keep_links_up_through_a_longer_stall() {
+        let slack = Duration::from_secs(1);
+        let guarded = Guarded { shared: Links::from([1]), slack, ..Guarded::default() };
+        assert_eq!(guarded.lost(slack, PATIENCE), Links::new());
+        assert_eq!(guarded.lost(slack + PATIENCE, PATIENCE), Links::from([1]));
     }
 
     #[test]

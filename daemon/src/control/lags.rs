@@ -29,6 +29,7 @@ impl Comparison {
     fn be_patient(
         &mut self,
         now: Duration,
+        patience: Duration,
         own: &BTreeMap<Name, SharedLag>,
         elsewhere: &mut BTreeMap<Name, Elsewhere>,
     ) {
@@ -38,7 +39,7 @@ impl Comparison {
         for (name, other) in elsewhere.iter_mut().filter(|(_, other)| other.has_other_partner) {
             let since = *self.differs.entry(name.clone()).or_insert(now);
             let is_out = own.get(name).is_some_and(|own| own.links == 0);
-            other.has_other_partner = is_out || now.saturating_sub(since) >= PATIENCE;
+            other.has_other_partner = is_out || now.saturating_sub(since) >= patience;
         }
     }
 }
@@ -77,7 +78,8 @@ impl Control {
             self.comparison.own.clone_from(&own);
         }
         let mut elsewhere = self.leases.elsewhere(&own);
-        self.comparison.be_patient(now, &own, &mut elsewhere);
+        let patience = PATIENCE + self.leases.timing().slack;
+        self.comparison.be_patient(now, patience, &own, &mut elsewhere);
         if elsewhere != self.comparison.elsewhere {
             self.protocol.elsewhere(elsewhere.clone());
             self.comparison.elsewhere = elsewhere;

@@ -58,7 +58,7 @@ impl Control {
         let progress = self.workers.iter().map(WorkerHandle::progress);
         if let Some((since, before)) = &self.opening.waits
             && (progress.zip(before).all(|(now, before)| now.is_past(*before))
-                || now.saturating_sub(*since) >= PATIENCE)
+                || now.saturating_sub(*since) >= PATIENCE + self.leases.timing().slack)
             && self.leases.is_its_turn(self.view.leases.as_ref(), now.saturating_sub(*since))
         {
             self.opening.waits = None;

@@ -6,11 +6,11 @@ use std::time::Duration;
 
 use bridge_model::handover::FrameDigest;
 use bridge_model::replicated::NodeId;
-use bridge_model::right::{self, GateId, Rights, Succession};
+use bridge_model::right::{self, GateId, Rights, Succession, Timing};
 use cluster::leases::{Failed, Gates};
 
 use super::passing::Passing;
-use super::{Keeper, LAST_LEASES, ticks};
+use super::{Keeper, ticks};
 use crate::control::ControlHandle;
 
 /// The lease thread's end.
@@ -41,7 +41,10 @@ impl Gates for Obedient {
         // Whoever needed no lease when it started has not waited for others before, either.
         let is_free =
             state.rights.is_none() && self.keeper.is_irreplaceable.load(Ordering::Relaxed);
-        let wait = if is_free { 0 } else { ticks(LAST_LEASES, self.keeper.ticks_per_second) };
+        // When nobody guards any more, others may still have a lease of an older epoch for this long.
+        let timing = Timing::of(rights.map(|rights| rights.term().failover).unwrap_or_default());
+        let last_leases = timing.grace + timing.lease + timing.gone;
+        let wait = if is_free { 0 } else { ticks(last_leases, self.keeper.ticks_per_second) };
         state.free_from = (rights.is_some() && !is_guarded).then(|| state.looked + wait);
         state.is_told = true;
         let epoch_of = |rights: Option<&Arc<Rights>>| rights.map(|rights| rights.epoch());

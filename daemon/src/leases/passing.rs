@@ -16,34 +16,58 @@ use std::time::Duration;
 use bridge_model::compile::Leases;
 use bridge_model::handover::FrameDigest;
 use bridge_model::replicated::NodeId;
-use bridge_model::right::{self, Gate, GateId, Rights};
+use bridge_model::right::{self, Gate, GateId, Rights, Timing};
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 use cluster::leases::Order;
 
 use super::{Keeper, State, duration, keep, open, ticks};
 
-/// How long the heir watches before the old host stops: more than a frame may be under way.
-const WATCH: Duration = Duration::from_millis(40);
-/// An heir that does not begin to watch is not waited for any longer.
-const PATIENCE: Duration = Duration::from_millis(300);
-/// How long the heir watches on after it may forward: what the old host carried last may still come.
-const SETTLE: Duration = Duration::from_millis(20);
-/// When all others send to the heir.
-const FOLLOW: Duration = Duration::from_millis(60);
-/// For how long the old host sends on what it still gets.
-const LINGER: Duration = Duration::from_secs(2);
-/// How much longer others take that for frames of the segment. Were they the first to stop, they would take the sender
-/// of the last one for a guest of the old host, and lose it until it speaks again.
-const LATE: Duration = Duration::from_millis(500);
-/// How long the heir of a dead host waits for the right to forward, so that one set of tables does for the death and for
-/// the takeover: by then it has that right, or will not have it soon.
-const HEIR: Duration = Duration::from_millis(10);
+/// The steps of a switchover. Each grows with the slack of the fail-over timers, so that a thread which is late by
+/// what the site tolerates costs no frame.
+#[derive(Clone, Copy, Debug)]
+struct Steps {
+    /// How long the heir watches before the old host stops: more than a frame may be under way.
+    watch: Duration,
+    /// An heir that does not begin to watch is not waited for any longer.
+    patience: Duration,
+    /// How long the heir watches on after it may forward: what the old host carried last may still come.
+    settle: Duration,
+    /// When all others send to the heir.
+    follow: Duration,
+    /// When the old host may be stopped: the heir forwards, and all others have heard of it.
+    complete: Duration,
+    /// For how long the old host sends on what it still gets.
+    linger: Duration,
+    /// How much longer others take that for frames of the segment. Were they the first to stop, they would take the
+    /// sender of the last one for a guest of the old host, and lose it until it speaks again.
+    late: Duration,
+}
+
+impl Steps {
+    fn of(Timing { slack, .. }: Timing) -> Self {
+        let ms = Duration::from_millis;
+        Self {
+            watch: ms(40) + slack / 2,
+            patience: ms(300) + slack * 2,
+            settle: ms(20) + slack / 4,
+            follow: ms(60) + slack,
+            complete: ms(200) + slack * 2,
+            linger: ms(2000) + slack * 4,
+            late: ms(500) + slack,
+        }
+    }
+}
+
+/// How long the heir of a dead host waits for the right to forward beyond the skew, so that one set of tables does for
+/// the death and for the takeover: by then it has that right, or will not have it soon.
+const HEIR: Duration = Duration::from_millis(8);
 
 /// What passes in one epoch.
 #[derive(Debug)]
 pub(super) struct Passing {
     epoch: right::Epoch,
+    steps: Steps,
     vids: BTreeMap<Name, VlanSet>,
     /// From whom, and to whom.
     leavers: BTreeSet<NodeId>,
@@ -67,7 +91,8 @@ impl Passing {
             leaver.is_some()
         });
         let (epoch, watched) = (rights.epoch(), None);
-        let new = Self { epoch, vids, leavers, heirs, begin: 0, end: 0, watched };
+        let steps = Steps::of(Timing::of(rights.term().failover));
+        let new = Self { epoch, steps, vids, leavers, heirs, begin: 0, end: 0, watched };
         (!new.vids.is_empty()).then_some(new)
     }
 
@@ -75,7 +100,8 @@ impl Passing {
     pub(super) fn begin(self, me: Option<NodeId>, now: u64, ticks_per_second: u64) -> Self {
         let takes_part =
             me.is_some_and(|me| self.leavers.contains(&me) || self.heirs.contains(&me));
-        let lasts = if takes_part { LINGER } else { LINGER + LATE };
+        let Steps { linger, late, .. } = self.steps;
+        let lasts = if takes_part { linger } else { linger + late };
         Self { begin: now, end: now + ticks(lasts, ticks_per_second), ..self }
     }
 }
@@ -120,6 +146,17 @@ impl Keeper {
         passing.vids.clone()
     }
 
+    /// How long this host is still needed for VLANs that it is handing over.
+    pub fn switchover_left(&self) -> Duration {
+        let state = self.state.lock();
+        let me = state.member(&self.host);
+        let leaves = |passing: &&Passing| me.is_some_and(|me| passing.leavers.contains(&me));
+        state.passing.as_ref().filter(leaves).map_or(Duration::ZERO, |passing| {
+            let ticks = rte_rs::ticks().saturating_sub(passing.begin);
+            passing.steps.complete.saturating_sub(duration(ticks, self.ticks_per_second))
+        })
+    }
+
     /// Tells the heirs which frames of VLANs that pass this host has got and not carried.
     pub fn tell_left(&self, frames: Vec<FrameDigest>) {
         let heirs = self.state.lock().passing.as_ref().map(|passing| passing.heirs.clone());
@@ -138,7 +175,7 @@ impl Keeper {
         let mut state = self.state.lock();
         let me = state.member(&self.host);
         if me.is_some_and(|me| state.is_about_to_replace(me)) {
-            return waited >= HEIR;
+            return waited >= state.timing().skew + HEIR;
         }
         // Nobody waits for the dead.
         let is_urgent = !state.fallen.is_empty();
@@ -147,7 +184,7 @@ impl Keeper {
         };
         let is_new = running.is_none_or(|running| running.rights.epoch() < passing.epoch);
         if passing.heirs.contains(&me) {
-            return is_new || waited >= SETTLE;
+            return is_new || waited >= passing.steps.settle;
         }
         let now = rte_rs::ticks();
         let since = |then: u64| duration(now.saturating_sub(then), self.ticks_per_second);
@@ -155,7 +192,7 @@ impl Keeper {
             return true;
         }
         if !passing.leavers.contains(&me) {
-            return since(passing.begin) >= FOLLOW;
+            return since(passing.begin) >= passing.steps.follow;
         }
         let overview = self.thread.get().map(cluster::leases::Leases::overview);
         let watches = |heir: &NodeId| {
@@ -167,6 +204,7 @@ impl Keeper {
             // So that the workers are waited for again: what is in their queues now no heir has kept.
             self.has_news.store(true, Ordering::Release);
         }
-        passing.watched.is_some_and(|then| since(then) >= WATCH) || since(passing.begin) >= PATIENCE
+        passing.watched.is_some_and(|then| since(then) >= passing.steps.watch)
+            || since(passing.begin) >= passing.steps.patience
     }
 }

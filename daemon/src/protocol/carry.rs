@@ -14,6 +14,7 @@ impl Thread {
     pub(super) fn configure_passing(&mut self, now: Duration) {
         let tables: Vec<PassingTable> =
             self.facts.passing.iter().map(|(table, _)| table.clone()).collect();
+        self.passing.set_slack(self.leases.timing().slack);
         let steps = self.passing.configure(now, (self.facts.image, &tables));
         self.carry(steps);
     }

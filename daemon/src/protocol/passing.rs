@@ -18,7 +18,7 @@ use bridge_model::wire::ethernet::{ADDRESSES_LEN, TAG_LEN};
 use fwd::{Copies, Seen, Sight};
 
 /// How long a word waits before it counts: it may name a frame that this host is about to carry, and an equal one may be
-/// among those that are kept. Kept frames are looked at as often.
+/// among those that are kept. Kept frames are looked at as often. With default fail-over timers, as is the next.
 const SETTLED: Duration = Duration::from_millis(10);
 /// What waits for longer is nobody's any more.
 const STALE: Duration = Duration::from_millis(500);
@@ -42,6 +42,8 @@ struct Vlan {
     roles: Vec<(Epoch, PassingRole)>,
     /// When it began to pass.
     since: Duration,
+    /// What waits for longer is nobody's any more.
+    stale: Duration,
     waiting: VecDeque<Waiting>,
     /// Stations of the bridge that this host has shown to the fabric.
     taught: BTreeSet<[u8; 6]>,
@@ -63,6 +65,8 @@ pub(super) enum Step {
 /// The VLANs that pass at present.
 #[derive(Debug, Default)]
 pub(super) struct Passing {
+    /// How much later than with default fail-over timers hosts may be.
+    slack: Duration,
     /// The newest image whose tables are known here.
     image: Epoch,
     vlans: Vec<Vlan>,
@@ -79,6 +83,11 @@ pub(super) struct Passing {
 }
 
 impl Passing {
+    /// Makes frames and words wait longer, for a site whose fail-over timers have this much slack.
+    pub(super) const fn set_slack(&mut self, slack: Duration) {
+        self.slack = slack;
+    }
+
     /// Follows the tables of an image, which workers may run already.
     pub(super) fn configure(
         &mut self,
@@ -93,7 +102,8 @@ impl Passing {
             };
             let known = before.iter().position(same).map(|at| before.swap_remove(at));
             let known = known.filter(|known| known.goes_on_as(table.role));
-            let mut vlan = known.unwrap_or_else(|| Vlan::new(now, table.clone()));
+            let mut vlan =
+                known.unwrap_or_else(|| Vlan::new(now, STALE + self.slack * 2, table.clone()));
             if vlan.roles.last().is_none_or(|(_, role)| *role != table.role) {
                 vlan.roles.push((image, table.role));
             }
@@ -233,8 +243,9 @@ impl Passing {
     /// Sends on what is this host's to carry.
     pub(super) fn tick(&mut self, now: Duration) -> Vec<Step> {
         self.looked = now;
+        let delay = SETTLED + self.slack / 4;
         let left = &mut self.left;
-        let settled = self.heard.partition_point(|(since, _)| now >= *since + SETTLED);
+        let settled = self.heard.partition_point(|(since, _)| now >= *since + delay);
         for (_, frame) in self.heard.drain(..settled) {
             *left.entry(frame).or_default() += 1;
         }
@@ -243,9 +254,9 @@ impl Passing {
 }
 
 impl Vlan {
-    fn new(since: Duration, table: PassingTable) -> Self {
+    fn new(since: Duration, stale: Duration, table: PassingTable) -> Self {
         let (roles, waiting, taught) = (Vec::new(), VecDeque::new(), BTreeSet::new());
-        Self { table, roles, since, waiting, taught, runs: false }
+        Self { table, roles, since, stale, waiting, taught, runs: false }
     }
 
     /// Whether this role belongs to the same move, and not to the next one.
@@ -266,14 +277,16 @@ impl Vlan {
 
     /// The word for a frame that this host has left, while another one may wait for it.
     fn name(&self, now: Duration, side: Side, frame: &[u8]) -> Option<FrameDigest> {
-        (now < self.since + STALE).then(|| self.digest(side, frame))
+        (now < self.since + self.stale).then(|| self.digest(side, frame))
     }
 
     fn keep(&mut self, now: Duration, side: Side, frame: &[u8]) {
-        if self.waiting.len() < WAITING {
-            let digest = self.digest(side, frame);
-            self.waiting.push_back(Waiting { side, digest, since: now, frame: frame.to_vec() });
+        // The oldest frames are the ones that the old host has most likely carried itself.
+        if self.waiting.len() == WAITING {
+            self.waiting.pop_front();
         }
+        let digest = self.digest(side, frame);
+        self.waiting.push_back(Waiting { side, digest, since: now, frame: frame.to_vec() });
     }
 
     /// Uses up the words for a frame that this host carries. One that goes to the fabric the old host may get a second
@@ -286,7 +299,7 @@ impl Vlan {
     }
 
     fn settle(&mut self, now: Duration, left: &mut Left) -> Vec<Step> {
-        self.waiting.retain(|waiting| now < waiting.since + STALE);
+        self.waiting.retain(|waiting| now < waiting.since + self.stale);
         let mut steps = Vec::new();
         // Until then the old host may still take from the fabric what is sent there.
         if self.table.role != PassingRole::Holder || !self.runs {

@@ -16,8 +16,8 @@ use crate::leases::Keeper;
 
 /// How long after its start a host waits for a peer to answer before it takes part in aggregations all the same.
 const PATIENCE: Duration = Duration::from_secs(10);
-/// Who has lost the others for so long knows whether they live.
-const CERTAIN: Duration = Duration::from_millis(100);
+/// Who has lost the others for so long, beyond the silence after which a member is gone, knows whether they live.
+const CERTAIN: Duration = Duration::from_millis(50);
 
 /// See the module.
 #[derive(Debug, Default)]
@@ -56,7 +56,8 @@ impl Uplink {
         let is_down = |name| peers.get(name).is_some_and(|peer| !peer.is_up());
         let is_lost = is_dark || telling.clone().next().is_some() && telling.clone().all(is_down);
         self.lost_since = is_lost.then(|| self.lost_since.unwrap_or(now));
-        let is_certain = self.lost_since.is_some_and(|since| now >= since + CERTAIN);
+        let is_certain =
+            self.lost_since.is_some_and(|since| now >= since + leases.timing().gone + CERTAIN);
         // A cable that is out is far more often this host's own trouble than the death of the host at its other end.
         let is_isolated = (is_certain || is_dark) && leases.is_isolated(telling, is_dark);
         self.link = if is_isolated { Link::Down } else { Link::Up };

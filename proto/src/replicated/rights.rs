@@ -5,10 +5,10 @@ use bridge_model::right::{Epoch, GuardSet, Incarnation, Line, Rights, Table, Ter
 use bridge_model::types::VlanId;
 
 use super::{each, required};
-use crate::cluster;
 use crate::cluster::term::{Line as WireLine, Run, Segment};
 use crate::failure::BadField;
 use crate::field::{bad, name};
+use crate::{cluster, resource};
 
 /// In [`Segment::line_of_vid`]: nobody forwards the VID.
 const NO_LINE: u8 = u8::MAX;
@@ -31,6 +31,7 @@ impl From<&Term> for cluster::Term {
                 .map(|(name, table)| segment(name.to_string(), table))
                 .collect(),
             passed_over: term.passed_over.iter().map(ToString::to_string).collect(),
+            failover: term.failover.unless_default().as_ref().map(Into::into),
         }
     }
 }
@@ -68,8 +69,10 @@ pub(super) fn term(path: &str, message: &cluster::Term) -> Result<Term, BadField
         GuardSet::new(message.guards.iter().copied().map(NodeId))
             .map_err(|error| bad(&at("guards"), &error))?
     };
+    let failover = message.failover.map(|timers| resource::failover(&at("failover"), &timers));
     let runs = message.runs.iter();
     Ok(Term {
+        failover: failover.transpose()?.unwrap_or_default(),
         epoch: Epoch(message.epoch),
         guards,
         members: runs.map(|run| (NodeId(run.member), Incarnation(run.incarnation))).collect(),

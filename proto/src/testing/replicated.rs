@@ -115,13 +115,21 @@ fn term() -> BoxedStrategy<Term> {
     ];
     let runs = btree_map(id(), any::<u64>().prop_map(Incarnation), 0..4);
     let passed_over = btree_set(name(), 0..3);
-    (1..u64::MAX, guards, runs, btree_map(name(), table(), 0..3), passed_over)
-        .prop_map(|(epoch, guards, members, segments, passed_over)| Term {
+    (
+        1..u64::MAX,
+        guards,
+        runs,
+        btree_map(name(), table(), 0..3),
+        passed_over,
+        option::of(super::failover()),
+    )
+        .prop_map(|(epoch, guards, members, segments, passed_over, failover)| Term {
             epoch: Epoch(epoch),
             guards,
             members,
             segments,
             passed_over,
+            failover: failover.unwrap_or_default(),
         })
         .boxed()
 }

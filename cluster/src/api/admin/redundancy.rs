@@ -5,7 +5,7 @@ use std::time::Duration;
 use bridge_model::replicated::{
     Action, Author, Drain, Member, MemberRole, NodeId, Replicated, Vlans,
 };
-use bridge_model::right::{Line, Rights, Table};
+use bridge_model::right::{Line, Rights, Table, Timing};
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 use proto::failure::Failure;
@@ -13,14 +13,15 @@ use proto::replicated::timestamp;
 use proto::v1::drill_failover_request::Target;
 use proto::v1::{self, ErrorReason};
 use proto::{field, resource};
+use tokio::time::Instant;
 
 use super::super::Backend;
 use crate::host::{Report, SILENCE};
 
 /// How long an answer waits until nothing is forwarded by a drained host: clients give up after 10 s.
 const PATIENCE: Duration = Duration::from_secs(8);
-/// How long a host may take to stand ready for another one: it does once it has been steady for a second.
-const READY: Duration = Duration::from_secs(3);
+/// How long a host may take to stand ready for another one, beyond the time for which it has to be steady.
+const READY: Duration = Duration::from_secs(2);
 /// How often it is looked.
 const LOOK: Duration = Duration::from_millis(20);
 
@@ -65,7 +66,12 @@ pub(super) async fn drain(
             tokio::time::sleep(LOOK).await;
         }
     };
-    let is_quiet = tokio::time::timeout(PATIENCE, quiet).await.is_ok();
+    let deadline = Instant::now() + PATIENCE;
+    let is_quiet = tokio::time::timeout_at(deadline, quiet).await.is_ok();
+    if !is_silent && !is_given_away(&state, member.id) {
+        // With slow timers other hosts send to this one for a while longer, and whoever asked may switch it off.
+        tokio::time::sleep_until(deadline.min(Instant::now() + timing(&state).slack)).await;
+    }
     let mut notes = Vec::new();
     if member.role == MemberRole::Host {
         notes.push(format!("{name} is no gateway and had none; its access ports work on"));
@@ -190,6 +196,10 @@ fn forwarded(backend: &dyn Backend, host: &Name) -> u32 {
     report(backend, host).and_then(|report| report.forwarded).unwrap_or_default()
 }
 
+fn timing(state: &Replicated) -> Timing {
+    Timing::of(state.topology.failover_timers())
+}
+
 /// Whether hosts take over from each other.
 fn is_guarded(state: &Replicated) -> bool {
     state.rights.as_deref().is_some_and(|rights| rights.term().is_guarded())
@@ -236,7 +246,8 @@ async fn check(
             tokio::time::sleep(LOOK).await;
         }
     };
-    if tokio::time::timeout(READY, backed).await.is_err() {
+    let patience = (timing(state).steady + READY).min(PATIENCE);
+    if tokio::time::timeout(patience, backed).await.is_err() {
         let remedy = "they have no trunk or no underlay, or have only just come back: see `sluice status` there";
         let vlans = unbacked(&backend.state(), host.id);
         return Err(refusal(

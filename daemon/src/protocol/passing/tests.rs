@@ -146,6 +146,38 @@ fn a_frame_waits_for_a_late_word_but_not_for_ever() {
 }
 
 #[test]
+fn with_slow_failover_timers_a_frame_waits_for_a_host_that_is_late_by_their_slack() {
+    let (slack, late) = (1000 * MS, frame(BROADCAST, MACHINE, 1));
+    let [mut heir, mut leaver] = [PassingRole::Heir, PassingRole::Leaver].map(|role| {
+        let mut host = Host { passing: Passing::default(), now: Duration::ZERO, image: Epoch(0) };
+        host.passing.set_slack(slack);
+        host.becomes(role);
+        host
+    });
+    heir.in_bridge(&late);
+    heir.becomes(PassingRole::Holder);
+    leaver.now += slack;
+    leaver.in_bridge(&late);
+    assert_eq!(heir.after(slack), []);
+    heir.hears(&mut leaver);
+    assert_eq!(heir.after(slack / 2), [to_fabric(&late)]);
+}
+
+#[test]
+fn after_a_long_watch_the_newest_frames_are_the_ones_that_are_kept() {
+    let (mut heir, mut leaver) = heir_and_leaver();
+    for _ in 0..WAITING {
+        heir.in_bridge(&frame(BROADCAST, MACHINE, 1));
+    }
+    let left = frame(BROADCAST, MACHINE, 2);
+    heir.in_bridge(&left);
+    leaver.in_bridge(&left);
+    heir.becomes(PassingRole::Holder);
+    heir.hears(&mut leaver);
+    assert_eq!(heir.after(SETTLED), [to_fabric(&left)]);
+}
+
+#[test]
 fn the_old_host_names_frames_for_a_while_after_each_move() {
     let mut host = Host::new(PassingRole::Holder);
     host.now += STALE;

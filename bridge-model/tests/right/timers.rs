@@ -1,0 +1,117 @@
+//! The timers change on a running cluster, with and without faults.
+
+use std::time::Duration;
+
+use bridge_model::topology::Failover;
+
+use crate::faults::{Fault, Plan};
+use crate::statistics::{TIMING, seeds};
+use crate::world::{MS, Random, VIDS, World};
+
+/// By then every member has its first lease, whatever the timers.
+const RUNNING: u64 = 300 * MS;
+
+fn timers(interval_ms: u64, multiplier: u64) -> Failover {
+    Failover::new(Duration::from_millis(interval_ms), multiplier).unwrap()
+}
+
+/// Faster and slower, and a shorter interval with a longer lease.
+fn changes() -> [(Failover, Failover); 4] {
+    let (default, slow) = (Failover::DEFAULT, timers(40, 5));
+    [
+        (default, slow),
+        (slow, default),
+        (timers(10, 20), timers(30, 4)),
+        (timers(30, 4), timers(10, 20)),
+    ]
+}
+
+fn run(plan: &Plan, random: Random, end: u64) -> World {
+    let mut world = World::new(random, plan.clone(), TIMING, true);
+    world.run(end);
+    world
+}
+
+/// A fault, a change of the timers from 60 ms before it to 40 ms after, and one back a little later.
+fn amid(fault: Fault, (from, to): (Failover, Failover), random: &mut Random) -> Plan {
+    let mut plan = Plan::new(fault, random).delayed(RUNNING);
+    let at = plan.begin - 60 * MS + random.below(100 * MS);
+    plan.timers = from;
+    plan.retimed = vec![(at, to)];
+    if random.below(2) == 0 {
+        plan.retimed.push((at + random.between(10 * MS, 400 * MS), from));
+    }
+    plan
+}
+
+#[test]
+fn no_two_hosts_forward_one_vlan_when_the_timers_change_amid_faults() {
+    const END: u64 = 2800 * MS;
+    for fault in Fault::ALL {
+        for seed in 0..seeds() * 4 {
+            let mut random = Random::new(seed << 8 | fault as u64);
+            let change = changes()[usize::try_from(seed % 4).unwrap()];
+            let plan = amid(fault, change, &mut random);
+            let world = run(&plan, random, END);
+            let overlaps = world.overlaps();
+            assert!(overlaps.is_empty(), "{fault:?} seed {seed}: {overlaps:?}");
+            if plan.ends() {
+                assert_eq!(world.term().failover, plan.timers_at(END), "{fault:?} seed {seed}");
+                for vid in VIDS {
+                    let gap = world.gap(vid, END - 300 * MS, END);
+                    assert!(gap <= 45 * MS, "{fault:?} seed {seed}: VID {vid} is out for {gap} ns");
+                }
+            }
+        }
+    }
+}
+
+#[test]
+fn without_a_fault_a_change_of_the_timers_stops_and_moves_nothing() {
+    const END: u64 = 900 * MS;
+    let lab = [(Failover::DEFAULT, timers(100, 10)), (timers(100, 10), Failover::DEFAULT)];
+    for (from, to) in changes().into_iter().chain(lab) {
+        for seed in 0..seeds().max(10) {
+            let mut random = Random::new(seed);
+            let mut plan = Plan::new(Fault::None, &mut random).lossless();
+            plan.timers = from;
+            plan.retimed = vec![(RUNNING + random.below(100 * MS), to)];
+            let world = run(&plan, random, END);
+            let case = format!("{from} to {to}, seed {seed}");
+            for vid in VIDS {
+                assert_eq!(world.gap(vid, RUNNING, END), 0, "{case}: VID {vid}");
+            }
+            assert_eq!((world.epoch().0, world.term().failover), (2, to), "{case}");
+            assert_eq!(world.heartbeat_intervals(), [to.heartbeat_interval()].into(), "{case}");
+        }
+    }
+}
+
+#[test]
+fn after_a_change_a_backup_takes_over_within_the_new_timers() {
+    let (default, lab) = (Failover::DEFAULT, timers(100, 10));
+    for (from, to, within) in [(lab, default, 0..50 * MS), (default, lab, 1000 * MS..1300 * MS)] {
+        for seed in 0..seeds() {
+            let mut random = Random::new(seed);
+            let mut plan =
+                Plan::new(Fault::CrashForwarder, &mut random).lossless().delayed(1500 * MS);
+            plan.timers = from;
+            plan.retimed = vec![(RUNNING, to)];
+            let world = run(&plan, random, plan.begin + within.end);
+            let took = world.begins(10, 2, plan.begin).map(|at| at - plan.begin);
+            assert!(took.is_some_and(|took| within.contains(&took)), "{to}, seed {seed}: {took:?}");
+        }
+    }
+}
+
+#[test]
+fn a_member_that_forgets_the_previous_timers_is_caught() {
+    let overlaps = |seed: u64| {
+        let mut random = Random::new(seed);
+        let mut plan =
+            amid(Fault::IsolateForwarder, (timers(40, 5), Failover::DEFAULT), &mut random);
+        plan.forgets_old_timers = true;
+        !run(&plan, random, 900 * MS).overlaps().is_empty()
+    };
+    assert!((0..40).any(overlaps));
+}
