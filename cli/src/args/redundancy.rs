@@ -45,7 +45,7 @@ pub(crate) struct Failover {
     /// Do not ask
     #[arg(short, long)]
     pub(crate) yes: bool,
-    /// The longest gap that is good enough
-    #[arg(long, default_value = "50ms", value_parser = super::timeout, value_name = "TIME")]
-    pub(crate) aim: std::time::Duration,
+    /// The longest gap that is good enough [default: 2.5 leases, which is 50ms with the default timers]
+    #[arg(long, value_parser = super::timeout, value_name = "TIME")]
+    pub(crate) aim: Option<std::time::Duration>,
 }

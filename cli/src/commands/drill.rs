@@ -58,9 +58,12 @@ pub(super) async fn failover<W: Write>(
 ) -> Result<Exit, Failure> {
     let at_first = cluster(client).await?;
     let before = takeovers(&at_first);
+    let timers = at_first.failover.and_then(|timers| proto::resource::failover("", &timers).ok());
+    let expected = timers.unwrap_or_default().lease() * 5 / 2;
+    let aim = given.aim.unwrap_or(expected);
     let (target, what) = target(given.target.as_deref());
     if !given.yes {
-        confirm(&format!("Let {what} fail? Its VLANs stop for some milliseconds."))?;
+        confirm(&format!("Let {what} fail? Its VLANs stop for up to {}.", duration(expected)))?;
     }
     let task = format!("let {what} fail");
     let mut service = client.cluster();
@@ -79,14 +82,14 @@ pub(super) async fn failover<W: Write>(
             tokio::time::sleep(PERIOD).await;
         }
     };
-    let converged = tokio::time::timeout(client.limit(), converged).await;
+    let converged = tokio::time::timeout(client.limit() + expected, converged).await;
     let takeovers = converged.map_err(|_| client.late("see all its VLANs taken over"))??;
-    let is_good = |by: &By| gap(&by.takeover) <= given.aim && by.duplicates() == 0;
+    let is_good = |by: &By| gap(&by.takeover) <= aim && by.duplicates() == 0;
     let good = !wanted.is_empty() && takeovers.iter().all(is_good);
     let shown = Shown { host: answer.host, good, takeovers };
     let text = match wanted.len() {
         0 => idle(&shown.host, &at_first),
-        count => text(&shown, count, given.aim),
+        count => text(&shown, count, aim),
     };
     out.report(&Report { value: &shown, names: vec![shown.host.clone()], text })?;
     Ok(if good { Exit::Ok } else { Exit::Problems })

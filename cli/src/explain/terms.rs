@@ -17,11 +17,11 @@ const TERMS: &[(&str, &str)] = &[
     ),
     (
         "guard",
-        "One of three or five gateways and witnesses that vouch for a lease. One that has not heard a host for 22 ms condemns it. For `bpduGuard` and `rootGuard` see GUARD_SHUT.",
+        "One of three or five gateways and witnesses that vouch for a lease. One that has not heard a host for 1.1 leases (22 ms by default) condemns it. For `bpduGuard` and `rootGuard` see GUARD_SHUT.",
     ),
     (
         "lease",
-        "The right to forward VLANs, which ends 20 ms after a majority of guards last answered. Also the mode of a gateway bridge with plain trunks, of which one forwards each VLAN.",
+        "The right to forward VLANs, which ends 20 ms after a majority of guards last answered, or as `failover` says. Also the mode of a gateway bridge with plain trunks, of which one forwards each VLAN.",
     ),
     (
         "mlag",
@@ -29,7 +29,7 @@ const TERMS: &[(&str, &str)] = &[
     ),
     (
         "pulse",
-        "The UDP packet by which gateways and witnesses tell each other every 5 ms that they live.",
+        "The UDP packet by which gateways and witnesses tell each other that they live: every `failover.heartbeatInterval`, 5 ms by default.",
     ),
     (
         "stp-transparent",

@@ -57,6 +57,14 @@ fn text(cluster: &Cluster, colour: Colour, wide: bool) -> String {
     text.push('\n');
     text.push_str(&table(cluster, wide).text());
     _ = writeln!(text, "\n{}", log_version(cluster));
+    if let Some(Ok(timers)) = cluster.failover.map(|timers| proto::resource::failover("", &timers))
+    {
+        _ = writeln!(
+            text,
+            "fail-over timers in force: heartbeat {timers}, lease {:?}",
+            timers.lease()
+        );
+    }
     text
 }
 

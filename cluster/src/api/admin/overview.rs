@@ -3,6 +3,8 @@
 use std::collections::BTreeMap;
 
 use bridge_model::replicated::{ClusterId, Member, MemberRole, NodeId, Replicated};
+use bridge_model::right::Rights;
+use bridge_model::topology::Failover;
 use bridge_model::types::{Name, Revision};
 use proto::replicated::member_role_number;
 use proto::v1;
@@ -39,7 +41,14 @@ pub(super) fn cluster(backend: &dyn Backend, applied: Revision) -> v1::Cluster {
         initialised: state.cluster != ClusterId::default() && view.is_initialised(),
         tolerated_failures: u32::try_from(votes.to_spare()).unwrap_or(u32::MAX),
         log_version: state.log_version.get(),
+        failover: Some((&timers_in_force(&state)).into()),
     }
+}
+
+/// Those of the term. Where no leases are needed, heartbeats follow the site at once.
+fn timers_in_force(state: &Replicated) -> Failover {
+    let term = state.rights.as_deref().map(Rights::term).filter(|term| term.is_guarded());
+    term.map_or_else(|| state.topology.failover_timers(), |term| term.failover)
 }
 
 /// How many voters there are, and how many of them answer.
