@@ -19,6 +19,7 @@ use rustls::ClientConfig;
 use rustls_pki_types::CertificateDer;
 use tokio::sync::{mpsc, oneshot};
 
+use super::SILENCE;
 use super::admin::{blocking, no_peer_address, voters_and_notes};
 use super::admission::token_invalid;
 use super::life::Order;
@@ -49,12 +50,17 @@ pub(super) async fn join(
     let address = shared.address().ok_or_else(no_peer_address)?;
     let token =
         JoinToken::from_text(&request.token).map_err(|error| token_invalid(&error.to_string()))?;
-    may_leave(shared, request.discard_site)?;
+    let _one_at_a_time = shared.joining.lock().await;
+    let departure = may_leave(shared, request.discard_site)?;
     let asked = match request.address.as_str() {
         "" => token.addresses.clone(),
         address => vec![address.to_owned()],
     };
-    let config = tls::joiner(token.authority)
+    let config = match &departure {
+        Departure::Free => tls::joiner(token.authority),
+        Departure::Rejoin { cluster, .. } => tls::rejoiner(token.authority, *cluster),
+    };
+    let config = config
         .map_err(|error| Failure::new(ErrorReason::Internal, format!("cannot use TLS: {error}")))?;
 
     let staging = shared.directory.joining();
@@ -81,31 +87,55 @@ pub(super) async fn join(
         if matches!(failure.reason, ErrorReason::TokenInvalid | ErrorReason::MemberExists) {
             staging.discard();
         }
-    })?;
+    });
+    let response = response.map_err(|failure| departure.explain(failure))?;
     let identity = stage(shared, response).await?;
     keep_site(shared).await?;
     switch(orders).await?;
     arrived(shared, identity).await
 }
 
-/// Whether this host may give up what it has.
-fn may_leave(shared: &Shared, discard_site: bool) -> Result<(), Failure> {
-    let state = shared.state();
-    if shared.is_removed() {
-        return permit_discard(&state.topology, discard_site);
+/// Which cluster a host may join.
+enum Departure {
+    /// Any.
+    Free,
+    /// Only its own. The host is cut off, perhaps because the others refuse its certificate, so it cannot
+    /// hear that it was removed. Being admitted under its name proves that it was.
+    Rejoin { cluster: ClusterId, still_a_member: Failure },
+}
+
+impl Departure {
+    fn explain(self, failure: Failure) -> Failure {
+        match (self, failure.reason) {
+            (Self::Rejoin { still_a_member, .. }, ErrorReason::MemberExists) => still_a_member,
+            (Self::Rejoin { still_a_member, .. }, ErrorReason::MemberUnreachable) => {
+                let message = format!("{still_a_member}. If that is done: {failure}");
+                Failure { message, ..still_a_member }
+            }
+            _ => failure,
+        }
     }
+}
+
+/// Whether this host may give up what it has.
+fn may_leave(shared: &Shared, discard_site: bool) -> Result<Departure, Failure> {
+    let state = shared.state();
     let me = shared.identity().map_or(NodeId(0), |identity| identity.node);
     let companions: Vec<_> = others(&state, me).map(|member| member.name.to_string()).collect();
-    if !companions.is_empty() {
-        let message = format!(
-            "this host belongs to the cluster {} with {}: remove it there first (sluice cluster remove {})",
-            state.cluster,
-            companions.join(", "),
-            shared.options.name
-        );
-        return Err(Failure::new(ErrorReason::AlreadyAMember, message));
+    if shared.is_removed() || companions.is_empty() {
+        return permit_discard(&state.topology, discard_site).map(|()| Departure::Free);
     }
-    permit_discard(&state.topology, discard_site)
+    let message = format!(
+        "this host belongs to the cluster {} with {}: remove it there first (sluice cluster remove {})",
+        state.cluster,
+        companions.join(", "),
+        shared.options.name
+    );
+    let still_a_member = Failure::new(ErrorReason::AlreadyAMember, message);
+    if shared.reports().values().any(|(_, heard)| heard.elapsed() < SILENCE) {
+        return Err(still_a_member);
+    }
+    Ok(Departure::Rejoin { cluster: state.cluster, still_a_member })
 }
 
 fn permit_discard(site: &Topology, discard_site: bool) -> Result<(), Failure> {

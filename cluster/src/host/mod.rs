@@ -14,6 +14,7 @@
 
 mod admin;
 mod admission;
+mod certificates;
 mod disk;
 mod drained;
 mod gossip;

@@ -14,6 +14,15 @@ use crate::security::pki::{self, Root};
 use crate::security::reload::Material;
 use crate::security::tls;
 
+/// The listener for remote clients, as far as it exists.
+#[derive(Clone, Debug, Default)]
+pub(super) struct RemoteApi {
+    /// Where it is to listen.
+    pub(super) address: Option<SocketAddr>,
+    /// Its certificate and the CAs that it trusts, once it has them.
+    pub(super) material: Option<Arc<Material>>,
+}
+
 impl Cluster {
     /// TLS for the API at `address`. The certificate is the operator's, if there is one in the key
     /// directory; else the clients' authority issues it, on hosts that hold its key.
@@ -21,7 +30,7 @@ impl Cluster {
     /// # Errors
     /// `NOT_INITIALISED`: there are no certificates yet; or the files cannot be used.
     pub fn api_tls(&self, address: SocketAddr) -> Result<Arc<rustls::ServerConfig>, Failure> {
-        *self.shared.api_address.lock() = Some(address);
+        self.shared.remote_api.lock().address = Some(address);
         renew_server(&self.shared, address)?;
         let paths = KeyDirectory::new(self.shared.directory.tls()).server_paths();
         if !paths.certificate.exists() {
@@ -34,6 +43,7 @@ impl Cluster {
             return Err(Failure::new(ErrorReason::NotInitialised, message));
         }
         let material = Material::load(paths).map_err(|error| unusable(&error))?;
+        self.shared.remote_api.lock().material = Some(Arc::clone(&material));
         tls::api_server(&material).map_err(|error| unusable(&tls::explained(&error)))
     }
 
@@ -84,6 +94,8 @@ pub(super) fn renew_server(shared: &Shared, address: SocketAddr) -> Result<bool,
     let certificate = authority.issue_server(&key, &api_names(&shared.options, address), now);
     let certificate = certificate.map_err(|error| unusable(&error))?;
     files.save_server(&certificate).map_err(|error| unusable(&error))?;
+    let material = shared.remote_api.lock().material.clone();
+    material.inspect(|material| material.reload());
     Ok(true)
 }
 

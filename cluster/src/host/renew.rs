@@ -11,19 +11,23 @@ use bridge_model::replicated::NodeId;
 use proto::cluster::{self, AdminRequest, admin_request, peer_request, peer_response};
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
+use tokio::time::Instant;
 
 use super::admin::blocking;
 use super::admission::{elsewhere, not_initialised};
-use super::remote;
 use super::shared::{Shared, others};
 use super::trust::Trust;
+use super::{certificates, remote};
 use crate::security::identity::key_digest;
 use crate::security::pki::Root;
 use crate::store::Identity;
 use crate::transport::{Callee, Lane, Transport};
 
-/// How often it is looked whether a certificate is due: a third of its life is left then.
-const INTERVAL: Duration = Duration::from_secs(6 * 60 * 60);
+/// How often certificates are checked. Often, because the wall clock can jump: a suspended VM resumes.
+const INTERVAL: Duration = Duration::from_secs(60);
+
+/// How often certificates that end soon are logged: a witness has no `sluice status` to show them.
+const REMINDER: Duration = Duration::from_secs(24 * 60 * 60);
 
 /// The pause after the first attempt that failed, and the longest.
 const PAUSES: (Duration, Duration) = (Duration::from_secs(2), Duration::from_secs(60 * 60));
@@ -34,8 +38,11 @@ const LIMIT: Duration = Duration::from_secs(10);
 /// Renews what is due, for as long as this node runs.
 pub(super) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Transport>) {
     let mut pause = PAUSES.0;
+    let mut next_reminder = Instant::now();
     loop {
-        let wait = match renew(&shared, me, &*transport).await {
+        let member = renew_member(&shared, me, &*transport).await;
+        let server = renew_server(&shared).await;
+        let wait = match member.and(server) {
             Ok(()) => {
                 pause = PAUSES.0;
                 INTERVAL
@@ -47,11 +54,17 @@ pub(super) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Tr
                 wait
             }
         };
+        if Instant::now() >= next_reminder {
+            next_reminder += REMINDER;
+            for expiry in certificates::expiring(&shared) {
+                tracing::warn!("{}", expiry.message);
+            }
+        }
         tokio::time::sleep(wait).await;
     }
 }
 
-async fn renew(
+async fn renew_member(
     shared: &Arc<Shared>,
     me: Identity,
     transport: &dyn Transport,
@@ -73,7 +86,11 @@ async fn renew(
         blocking(move || trust.renew(&directory.lock_keys()?, certificate)).await?;
         tracing::info!("the certificate of this member was renewed");
     }
-    let address = *shared.api_address.lock();
+    Ok(())
+}
+
+async fn renew_server(shared: &Arc<Shared>) -> Result<(), Failure> {
+    let address = shared.remote_api.lock().address;
     if let Some(address) = address {
         let shared = shared.clone();
         if blocking(move || remote::renew_server(&shared, address)).await? {

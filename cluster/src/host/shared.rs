@@ -2,7 +2,6 @@
 //! nodes come and go.
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -17,6 +16,7 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::layout::Directory;
+use super::remote::RemoteApi;
 use super::trust::Trust;
 use super::{Options, Report, SILENCE, disk};
 use crate::leases::{Failed, Leases};
@@ -34,8 +34,9 @@ pub(super) struct Shared {
     state: watch::Sender<Arc<Replicated>>,
     /// Keys and certificates, as soon as there are any.
     trust: Mutex<Option<Arc<Trust>>>,
-    /// Where clients reach this host, as soon as it has a certificate for that.
-    pub(super) api_address: Mutex<Option<SocketAddr>>,
+    /// Held by a join: all of them stage their keys in the same directory.
+    pub(super) joining: tokio::sync::Mutex<()>,
+    pub(super) remote_api: Mutex<RemoteApi>,
     /// The thread of the leases, if this host can be reached.
     pub(super) leases: OnceLock<Leases>,
     registry: Mutex<Registry>,
@@ -84,7 +85,8 @@ impl Shared {
             current: Mutex::default(),
             state: watch::Sender::new(Arc::default()),
             trust: Mutex::default(),
-            api_address: Mutex::default(),
+            joining: tokio::sync::Mutex::default(),
+            remote_api: Mutex::default(),
             leases: OnceLock::new(),
             registry: Mutex::new(Registry::new(NodeId(0), Limits::default())),
             macs_due: watch::Sender::new(0),

@@ -13,6 +13,7 @@ use sha2::{Digest as _, Sha256};
 use super::StartError;
 use super::layout::KeysLock;
 use crate::node::Wall;
+use crate::security::expiry::Renewal;
 use crate::security::files::{FileError, KeyDirectory};
 use crate::security::identity::{Certified, MemberIdentity};
 use crate::security::pki::{self, Authority, PkiError, PrivateKey, Root};
@@ -27,6 +28,7 @@ pub(super) struct Trust {
     own: Certified<MemberIdentity>,
     peer_ca: CertificateDer<'static>,
     client_ca: CertificateDer<'static>,
+    renewal: Renewal,
     wall: Wall,
 }
 
@@ -58,7 +60,9 @@ impl Trust {
             })
         };
         let (peer_ca, client_ca) = (authority(Root::Peer)?, authority(Root::Client)?);
-        Ok(Some(Self { files, material, own, peer_ca, client_ca, wall: wall.clone() }))
+        let holds_key = matches!(files.load_authority(Root::Peer), Ok(Some(_)));
+        let renewal = if holds_key { Renewal::Itself } else { Renewal::ByOthers };
+        Ok(Some(Self { files, material, own, peer_ca, client_ca, renewal, wall: wall.clone() }))
     }
 
     /// Whose keys they are.
@@ -73,6 +77,10 @@ impl Trust {
 
     pub(super) fn material(&self) -> &Arc<Material> {
         &self.material
+    }
+
+    pub(super) fn renewal(&self) -> Renewal {
+        self.renewal
     }
 
     /// The certificate of an authority.
@@ -128,7 +136,10 @@ impl Trust {
         if !keys.files.member_key().map_err(|error| of_files(&error))?.matches(&certificate) {
             return Err(foreign("for a key that this host no longer has"));
         }
-        keys.files.save_member(&certificate.into(), &self.peer_ca).map_err(|error| of_files(&error))
+        let saved = keys.files.save_member(&certificate.into(), &self.peer_ca);
+        saved.map_err(|error| of_files(&error))?;
+        self.material.reload();
+        Ok(())
     }
 
     /// A certificate for a member that asks for it.

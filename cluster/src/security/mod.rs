@@ -5,6 +5,7 @@
 //!   makes      keeps        watches       checks     connections   who is it?
 //!   identity: what a certificate says      token: what an operator copies
 //!   roles: what they may do                audit: what they did
+//!   stream: ends with its credential       expiry: what ends soon
 //! ```
 //!
 //! Two roots of trust that are never mixed (ADR 21): one for members, one for clients of the API.
@@ -14,6 +15,7 @@
 pub mod accept;
 pub mod audit;
 pub mod authenticate;
+pub mod expiry;
 pub mod files;
 pub mod identity;
 pub mod pki;

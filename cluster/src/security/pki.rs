@@ -47,6 +47,21 @@ pub enum Root {
     Client,
 }
 
+impl Root {
+    /// How the names of the CAs that we generate begin.
+    fn title(self) -> String {
+        format!("Sluice {self} authority")
+    }
+
+    /// Whether `certificate` is such a CA, as opposed to one that the operator has added.
+    pub fn has_generated(self, certificate: &[u8]) -> bool {
+        x509_parser::parse_x509_certificate(certificate).is_ok_and(|(_, parsed)| {
+            let mut names = parsed.subject().iter_common_name().flat_map(|name| name.as_str());
+            names.any(|name| name.starts_with(&self.title()))
+        })
+    }
+}
+
 impl fmt::Display for Root {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.write_str(match self {
@@ -191,7 +206,7 @@ impl Authority {
     pub fn generate(root: Root, cluster: ClusterId, now: WallTime) -> Result<Self, PkiError> {
         let key = PrivateKey::generate()?;
         let mut params = CertificateParams::default();
-        params.distinguished_name = named(&format!("Sluice {root} authority of {cluster}"));
+        params.distinguished_name = named(&format!("{} of {cluster}", root.title()));
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.serial_number = Some(serial());

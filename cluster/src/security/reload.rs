@@ -45,6 +45,7 @@ pub enum MaterialError {
 #[derive(Debug)]
 pub(super) struct Loaded {
     pub(super) own: Arc<CertifiedKey>,
+    authorities: Vec<CertificateDer<'static>>,
     pub(super) clients: Arc<dyn ClientCertVerifier>,
     pub(super) servers: Arc<WebPkiServerVerifier>,
 }
@@ -121,6 +122,21 @@ impl Material {
         self.current().own.cert.first().cloned()
     }
 
+    /// The own certificate that is in use, and those sent with it.
+    pub fn chain(&self) -> Vec<CertificateDer<'static>> {
+        self.current().own.cert.clone()
+    }
+
+    /// The CAs that are trusted.
+    pub fn authorities(&self) -> Vec<CertificateDer<'static>> {
+        self.current().authorities.clone()
+    }
+
+    /// Takes changed files into use at once, for whoever has just written them.
+    pub fn reload(&self) {
+        self.look(&mut self.state.lock());
+    }
+
     /// What is in use now.
     pub(super) fn current(&self) -> Arc<Loaded> {
         let mut state = self.state.lock();
@@ -166,7 +182,8 @@ fn read(paths: &Paths, provider: &Arc<CryptoProvider>) -> Result<Loaded, Materia
         .map_err(|error| {
             MaterialError::Pair(shown(&paths.certificate), shown(&paths.key), error)
         })?;
-    let roots = roots(files::read_certificates(&paths.authorities)?)
+    let authorities = files::read_certificates(&paths.authorities)?;
+    let roots = roots(authorities.clone())
         .map_err(|error| MaterialError::Authority(shown(&paths.authorities), error))?;
     let unusable = |error| MaterialError::Authorities(shown(&paths.authorities), error);
     let clients =
@@ -178,7 +195,7 @@ fn read(paths: &Paths, provider: &Arc<CryptoProvider>) -> Result<Loaded, Materia
     let servers = WebPkiServerVerifier::builder_with_provider(roots, Arc::clone(provider))
         .build()
         .map_err(unusable)?;
-    Ok(Loaded { own: Arc::new(own), clients, servers })
+    Ok(Loaded { own: Arc::new(own), authorities, clients, servers })
 }
 
 pub(super) fn roots(

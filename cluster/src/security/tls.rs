@@ -7,6 +7,7 @@
 use std::fmt;
 use std::sync::Arc;
 
+use bridge_model::replicated::{ClusterId, WallTime};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
 use rustls::client::{ResolvesClientCert, Resumption, WebPkiServerVerifier};
 use rustls::crypto::{CryptoProvider, ring};
@@ -46,6 +47,9 @@ pub enum WrongServer {
     /// It is no member.
     #[error("its certificate names no member: {0}")]
     NoMember(#[from] BadIdentity),
+    /// It is of another cluster than the one that this host belongs to.
+    #[error("it is a member of the other cluster {0}")]
+    OtherCluster(ClusterId),
     /// It does not know the cluster that made the token.
     #[error(
         "none of its certificates is that of the authority in the token: it belongs to another cluster, or somebody is in between"
@@ -106,7 +110,18 @@ pub fn peer_client(
 /// # Errors
 /// TLS 1.3 is not available.
 pub fn joiner(authority: [u8; 32]) -> Result<Arc<ClientConfig>, Error> {
-    let verifier = PinnedVerifier { authority, provider: provider() };
+    pinned(PinnedVerifier { authority, cluster: None, provider: provider() })
+}
+
+/// As [`joiner`], for a host that may join only `cluster`.
+///
+/// # Errors
+/// TLS 1.3 is not available.
+pub fn rejoiner(authority: [u8; 32], cluster: ClusterId) -> Result<Arc<ClientConfig>, Error> {
+    pinned(PinnedVerifier { authority, cluster: Some(cluster), provider: provider() })
+}
+
+fn pinned(verifier: PinnedVerifier) -> Result<Arc<ClientConfig>, Error> {
     let config = ClientConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
@@ -154,12 +169,12 @@ fn explained_certificate(error: &CertificateError) -> String {
             "its certificate is of another authority: of another cluster, or for another listener, or nobody vouches for it".to_owned()
         }
         CertificateError::ExpiredContext { not_after, .. } => {
-            let end = bridge_model::replicated::WallTime(not_after.as_secs().saturating_mul(1000));
+            let end = WallTime(not_after.as_secs().saturating_mul(1000));
             format!("its certificate expired on {}", super::written(end))
         }
         CertificateError::NotValidYetContext { not_before, .. } => {
             let begin =
-                bridge_model::replicated::WallTime(not_before.as_secs().saturating_mul(1000));
+                WallTime(not_before.as_secs().saturating_mul(1000));
             format!(
                 "its certificate begins on {} only: compare the clocks of both hosts",
                 super::written(begin)
@@ -297,6 +312,7 @@ impl ServerCertVerifier for MemberVerifier {
 #[derive(Debug)]
 struct PinnedVerifier {
     authority: [u8; 32],
+    cluster: Option<ClusterId>,
     provider: Arc<CryptoProvider>,
 }
 
@@ -322,8 +338,12 @@ impl ServerCertVerifier for PinnedVerifier {
         .build()
         .map_err(|error| Error::General(error.to_string()))?
         .verify_server_cert(end_entity, &[], server_name, ocsp, now)?;
-        MemberIdentity::from_certificate(end_entity)
-            .map_err(|error| wrong(WrongServer::NoMember(error)))?;
+        let found = MemberIdentity::from_certificate(end_entity)
+            .map_err(|error| wrong(WrongServer::NoMember(error)))?
+            .identity;
+        if self.cluster.is_some_and(|cluster| cluster != found.cluster) {
+            return Err(wrong(WrongServer::OtherCluster(found.cluster)));
+        }
         Ok(ServerCertVerified::assertion())
     }
 

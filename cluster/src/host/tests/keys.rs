@@ -16,12 +16,12 @@ use crate::security::pki::{PrivateKey, Root};
 use crate::security::reload::Material;
 use crate::transport::{Callee, Lane};
 
-const API: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
+pub(super) const API: SocketAddr = SocketAddr::new(IpAddr::V4(Ipv4Addr::LOCALHOST), 0);
 
 /// More than two thirds of the life of a certificate.
 const MOST_OF_ITS_LIFE: Duration = Duration::from_secs(250 * 24 * 60 * 60);
 
-fn files(host: &Host) -> KeyDirectory {
+pub(super) fn files(host: &Host) -> KeyDirectory {
     KeyDirectory::new(host.options.directory.join("tls"))
 }
 
@@ -29,7 +29,7 @@ fn certificate(host: &Host) -> CertificateDer<'static> {
     files(host).load_member_certificate().unwrap().unwrap()
 }
 
-async fn member(of: &Host, role: v1::MemberRole, label: &str) -> Host {
+pub(super) async fn member(of: &Host, role: v1::MemberRole, label: &str) -> Host {
     let host = Host::new(label).await;
     host.settled().await;
     host.join(&of.token(role).await.unwrap()).await.unwrap();

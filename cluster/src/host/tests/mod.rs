@@ -1,6 +1,7 @@
 //! Clusters of several hosts in one process, over TCP and TLS on the loopback.
 
 mod clients;
+mod expiry;
 mod joining;
 mod keys;
 mod running;

@@ -1,0 +1,206 @@
+//! Decides when the end of a certificate is worth a warning, and what the operator should do about it.
+
+use std::time::Duration;
+
+use bridge_model::replicated::WallTime;
+use bridge_model::types::Name;
+
+use super::{identity, pki, written};
+
+const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+
+/// No warning comes earlier than this.
+const LONGEST_NOTICE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
+/// What a certificate is for on this host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Usage {
+    /// Identifies this host to other members.
+    Member,
+    /// Identifies the API server; issued by the cluster.
+    Server,
+    /// The cluster's CA for members.
+    PeerCa,
+    /// The cluster's CA for API clients and servers.
+    ClientCa,
+    /// A server certificate, one of its chain, or a trusted CA that the operator has installed.
+    Operator,
+}
+
+impl Usage {
+    /// Its name in conditions and lists.
+    pub const fn word(self) -> &'static str {
+        match self {
+            Self::Member => "member",
+            Self::Server => "api",
+            Self::PeerCa => "peer-ca",
+            Self::ClientCa => "client-ca",
+            Self::Operator => "operator",
+        }
+    }
+}
+
+/// A certificate that this host presents or trusts.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct InUse {
+    /// What it is for.
+    pub usage: Usage,
+    /// Its subject name.
+    pub subject: String,
+    /// SHA-256 of the certificate.
+    pub fingerprint: [u8; 32],
+    /// The start of its validity.
+    pub not_before: WallTime,
+    /// The end of its validity.
+    pub not_after: WallTime,
+}
+
+impl InUse {
+    /// `None` if `der` is no certificate.
+    pub fn read(usage: Usage, der: &[u8]) -> Option<Self> {
+        let (not_before, not_after) = identity::validity(der).ok()?;
+        let subject = x509_parser::parse_x509_certificate(der).ok()?.1.subject().to_string();
+        Some(Self { usage, subject, fingerprint: pki::fingerprint(der), not_before, not_after })
+    }
+
+    /// Warns in the last quarter of its life. Renewal, ours and ACME's, is due with a third left, so it has
+    /// been failing for a while by then.
+    fn warns_from(&self) -> WallTime {
+        let quarter = Duration::from_millis(self.not_after.0.saturating_sub(self.not_before.0) / 4);
+        let notice = u64::try_from(quarter.min(LONGEST_NOTICE).as_millis()).unwrap_or_default();
+        WallTime(self.not_after.0 - notice)
+    }
+}
+
+/// Where a member gets its next certificate.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Renewal {
+    /// It holds the CA keys.
+    Itself,
+    /// From another member, which accepts the request only while the old certificate is valid.
+    ByOthers,
+}
+
+/// A certificate that has expired or soon will.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Expiry {
+    /// What it is for.
+    pub usage: Usage,
+    /// Its end is in the past.
+    pub is_expired: bool,
+    /// Which certificate, when it ends, and what to do.
+    pub message: String,
+}
+
+impl Expiry {
+    /// Whether other members refuse this host because of it.
+    pub fn cuts_off(&self) -> bool {
+        self.is_expired && matches!(self.usage, Usage::Member | Usage::PeerCa)
+    }
+}
+
+/// The warnings for the certificates of the member `host`.
+pub fn warnings(all: &[InUse], host: &Name, renewal: Renewal, now: WallTime) -> Vec<Expiry> {
+    // No certificate outlives its CA. Renewing one that ends with it gains nothing, so only the CA is named.
+    let ends_with_ca = |leaf: &InUse| {
+        let ca = match leaf.usage {
+            Usage::Member => Usage::PeerCa,
+            Usage::Server => Usage::ClientCa,
+            Usage::PeerCa | Usage::ClientCa | Usage::Operator => return false,
+        };
+        all.iter().any(|other| other.usage == ca && other.not_after == leaf.not_after)
+    };
+    let due = all.iter().filter(|held| now >= held.warns_from() && !ends_with_ca(held));
+    due.map(|held| warning(held, host, renewal, now)).collect()
+}
+
+fn warning(held: &InUse, host: &Name, renewal: Renewal, now: WallTime) -> Expiry {
+    let is_expired = now > held.not_after;
+    let what = match held.usage {
+        Usage::Member => format!("the member certificate of {host}"),
+        Usage::Server => format!("the API certificate of {host}"),
+        Usage::PeerCa => "the CA for members".to_owned(),
+        Usage::ClientCa => "the CA for API clients".to_owned(),
+        Usage::Operator => format!("your certificate {:?}", held.subject),
+    };
+    let end = written(held.not_after);
+    let date = end.split_once('T').map_or(end.as_str(), |(date, _)| date);
+    let when = if is_expired {
+        format!("expired on {date}")
+    } else {
+        format!("expires on {date}, in {} d", (held.not_after.0 - now.0) / DAY_MS)
+    };
+    let remedy = match (held.usage, renewal) {
+        (Usage::Member, Renewal::ByOthers) if is_expired => format!(
+            "the other members refuse this host. On a gateway run `sluice cluster remove {host}` and \
+             `sluice cluster token --join host`, then here `sluice cluster join TOKEN`"
+        ),
+        (Usage::Member, Renewal::ByOthers) => {
+            "no gateway or witness has renewed it; see that this host reaches one".to_owned()
+        }
+        (Usage::Member | Usage::Server, _) => {
+            "this host has not renewed it; its log says why, for example a full disk".to_owned()
+        }
+        (Usage::PeerCa, _) if is_expired => {
+            "members cannot connect; see \"An expired CA\" in docs/ops/security.md".to_owned()
+        }
+        (Usage::PeerCa | Usage::ClientCa, _) => {
+            "replace the CAs; see \"Rotate the CAs\" in docs/ops/security.md".to_owned()
+        }
+        (Usage::Operator, _) => {
+            "replace it in the `tls` folder; the files are read again without a restart".to_owned()
+        }
+    };
+    Expiry { usage: held.usage, is_expired, message: format!("{what} {when}: {remedy}") }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn lasting(usage: Usage, days: u64) -> InUse {
+        let (not_before, not_after) = (WallTime(0), WallTime(days * DAY_MS));
+        InUse { usage, subject: "CN=a\nb".into(), fingerprint: [0; 32], not_before, not_after }
+    }
+
+    fn at(all: &[InUse], now: u64) -> Vec<Expiry> {
+        warnings(all, &"node-7".parse().unwrap(), Renewal::ByOthers, WallTime(now))
+    }
+
+    #[test]
+    fn a_warning_begins_in_the_last_quarter_and_at_most_a_year_ahead() {
+        for (usage, days, notice) in [
+            (Usage::Member, 364, 91),
+            (Usage::Server, 364, 91),
+            (Usage::Operator, 88, 22),
+            (Usage::PeerCa, 3650, 365),
+            (Usage::ClientCa, 3650, 365),
+        ] {
+            let (held, end) = ([lasting(usage, days)], days * DAY_MS);
+            let first = end - notice * DAY_MS;
+
+            assert_eq!(at(&held, first - 1), [], "{usage:?}");
+            assert!(at(&held, first)[0].message.contains(&format!("in {notice} d")), "{usage:?}");
+            assert!(!at(&held, end)[0].is_expired, "{usage:?}");
+            assert!(at(&held, end + 1)[0].is_expired, "{usage:?}");
+        }
+    }
+
+    #[test]
+    fn a_certificate_that_ends_with_its_ca_is_blamed_on_the_ca() {
+        let found = at(&[lasting(Usage::Member, 9), lasting(Usage::PeerCa, 9)], 10 * DAY_MS);
+
+        assert_eq!(found.iter().map(|expiry| expiry.usage).collect::<Vec<_>>(), [Usage::PeerCa]);
+        assert!(found[0].cuts_off());
+    }
+
+    #[test]
+    fn the_subject_of_a_foreign_certificate_stays_on_one_line() {
+        let found = at(&[lasting(Usage::Operator, 1)], 2 * DAY_MS);
+
+        assert!(
+            found[0].message.starts_with(r#"your certificate "CN=a\nb" expired on 1970-01-02"#)
+        );
+        assert!(!found[0].cuts_off());
+    }
+}
