@@ -1,0 +1,40 @@
+//! The rules that the state machine applies to a site.
+//!
+//! The matches here are exhaustive on purpose. If a new error stops this file from compiling, its
+//! rule would change how stored entries replay. Check it before the proposal instead, unless only
+//! content of a newer log version can break it.
+
+use bridge_model::topology::{OverlayError, TopologyError};
+
+macro_rules! rules {
+    (site: $($site:ident)*; overlay: $($overlay:ident)*;) => {
+        /// Every rule that an entry of version 1 can break.
+        pub(crate) const ALL: &[&str] =
+            &[$(stringify!($site),)* $(concat!("Overlay.", stringify!($overlay)),)*];
+
+        /// The name of the rule in `entries.yaml`.
+        pub(crate) fn name(error: &TopologyError) -> &'static str {
+            match error {
+                $(TopologyError::$site { .. } => stringify!($site),)*
+                $(TopologyError::Overlay(OverlayError::$overlay { .. }) => {
+                    concat!("Overlay.", stringify!($overlay))
+                })*
+                // Such values do not decode, so no entry holds them.
+                TopologyError::Overlay(OverlayError::OutOfRange { .. }) => "Overlay.OutOfRange",
+            }
+        }
+    };
+}
+
+rules! {
+    site:
+        Missing InUse PortNameTaken VniTaken VtepTaken VlanTaken JoinNeeded InterfaceTaken LagTaken
+        UntaggedTaken NativeNotAllowed MlagNeedsLag LagNeedsMlag MlagVidTwice LagTooWide
+        LagTooNarrow TransparentLink TransitNeedsMode PassNeedsMode NoPolicyAddress StaticElsewhere
+        StaticNeedsVid StaticWrongVid NoPayloadVid HostWithoutVtep BridgeWithoutVni;
+    overlay:
+        NotAHostAddress AddressTaken ListedTwice UnderlayTwice UnderlayWithoutAddress UntaggedTaken
+        VlanTaken UnderlayTpid KernelTaken RouteTwice NextHopCount NextHopFamily NextHopOffLink
+        NextHopOwn ZonesOverlap HostWithoutFamily NoCommonFamily UdpNeedsVxlan RemoteTaken
+        RemoteUnreachable;
+}
