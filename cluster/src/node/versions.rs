@@ -47,12 +47,13 @@ impl Shared {
             return Err(refused(too_old_to_join(member, *supported, state.log_version)));
         }
         if needed > state.log_version {
-            // Refused commands stay in the log too: a typo must not end the chance to downgrade.
-            let outcome = (*state).clone().apply(self.applied() + 1, command);
-            if let Answer::Refused(refusal) = outcome {
-                return Err(refused(Failure::from(&refusal)));
+            // A command without effect would stay in the log too, and end the chance to downgrade.
+            let applied = self.applied();
+            match (*state).clone().apply(applied + 1, command) {
+                Answer::Refused(refusal) => return Err(refused(Failure::from(&refusal))),
+                idle @ Answer::Unchanged(_) => return Err(Attempt::Answered(Ok((applied, idle)))),
+                _ => self.survey(needed).await.map_err(refused)?,
             }
-            self.survey(needed).await.map_err(refused)?;
         }
         // Another leader may have admitted somebody meanwhile.
         if self.metrics().current_term != term {

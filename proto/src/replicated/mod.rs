@@ -146,4 +146,6 @@ const fn ms(time: WallTime) -> u64 {
 }
 
 #[cfg(test)]
+mod stamp_tests;
+#[cfg(test)]
 mod tests;

@@ -1,6 +1,7 @@
 //! A node among others.
 
 mod net;
+mod versions;
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;

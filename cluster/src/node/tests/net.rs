@@ -43,6 +43,10 @@ struct End {
 }
 
 impl Net {
+    pub(super) fn attach(&self, id: u64, handler: Arc<dyn Handler>) {
+        self.handlers.lock().insert(NodeId(id), handler);
+    }
+
     pub(super) fn cut(&self, from: u64, to: u64) {
         self.cut.lock().insert((NodeId(from), NodeId(to)));
     }
@@ -200,7 +204,7 @@ impl Lab {
             timing: self.timing,
         };
         let node = Node::start(options).await.unwrap();
-        self.net.handlers.lock().insert(NodeId(id), node.handler());
+        self.net.attach(id, node.handler());
         self.nodes.insert(id, node);
     }
 

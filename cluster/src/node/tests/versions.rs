@@ -1,0 +1,198 @@
+//! Members of different releases.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bridge_model::replicated::{
+    Action, Answer, Change, Edit, LogVersion, MemberRole, NodeId, Object, Presence,
+};
+use bridge_model::topology::Failover;
+use proto::cluster::peer_request::Message;
+use proto::cluster::{PeerError, PeerRequest, PeerResponse, entry, peer_error, peer_response};
+use proto::failure::Failure;
+use proto::v1::ErrorReason;
+
+use super::net::{Lab, author, new_bridge};
+use crate::transport::Handler;
+
+/// Answers as release 0.1.0 does where the two differ. `./scripts/soak upgrade` runs the real one.
+#[derive(Debug)]
+struct OldRelease(Arc<dyn Handler>);
+
+#[tonic::async_trait]
+impl Handler for OldRelease {
+    async fn handle(&self, request: PeerRequest) -> PeerResponse {
+        let is_unreadable = match &request.message {
+            Some(Message::Version(_)) => true,
+            Some(Message::Propose(propose)) => propose.command.as_ref().unwrap().version > 1,
+            Some(Message::Append(append)) => append.entries.iter().any(|entry| {
+                matches!(&entry.payload, Some(entry::Payload::Command(it)) if it.version > 1)
+            }),
+            _ => false,
+        };
+        if !is_unreadable {
+            return self.0.handle(request).await;
+        }
+        let reason = peer_error::Reason::Malformed.into();
+        let error = PeerError { reason, ..PeerError::default() };
+        PeerResponse { message: Some(peer_response::Message::Error(error)) }
+    }
+}
+
+impl Lab {
+    fn downgrade(&self, id: u64) {
+        self.net.attach(id, Arc::new(OldRelease(self.nodes[&id].handler())));
+    }
+
+    fn upgrade(&self, id: u64) {
+        self.net.attach(id, self.nodes[&id].handler());
+    }
+
+    fn name(&self, id: u64) -> String {
+        let state = self.nodes.values().next().unwrap().state();
+        state.members.get(NodeId(id)).unwrap().name.to_string()
+    }
+
+    async fn assert_log_version(&self, expected: LogVersion) {
+        self.until_same().await;
+        for node in self.nodes.values() {
+            assert_eq!(node.state().log_version, expected);
+        }
+    }
+}
+
+fn put(timers: Failover, presence: Presence) -> Action {
+    let edits = vec![Edit::Put(Object::Failover(timers), presence)];
+    Action::Change(Change { edits, ..Change::default() })
+}
+
+fn slow(multiplier: u64) -> Failover {
+    Failover::new(Duration::from_millis(100), multiplier).unwrap()
+}
+
+/// A change that needs version 2.
+fn feature() -> Action {
+    put(slow(10), Presence::Any)
+}
+
+#[track_caller]
+fn assert_upgrade_required(failure: &Failure, remedy: &str) {
+    assert_eq!(failure.reason, ErrorReason::UpgradeRequired, "{failure}");
+    assert!(failure.message.contains(&format!("nothing was changed: {remedy}")), "{failure}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lone_host_uses_a_new_feature_at_once_and_remembers_the_version() {
+    let mut lab = Lab::new().await;
+    lab.write(new_bridge("red")).await.unwrap();
+    lab.assert_log_version(LogVersion::V1).await;
+    lab.write(feature()).await.unwrap();
+    lab.write(put(Failover::DEFAULT, Presence::Any)).await.unwrap();
+    lab.kill(1).await;
+    lab.begin(1, None).await;
+    assert_eq!(lab.nodes[&1].read().await.unwrap().log_version, LogVersion::V2);
+    lab.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_feature_waits_for_every_member_even_one_that_does_not_vote() {
+    let (mut lab, [_, second, _]) = Lab::of_three().await;
+    let host = lab.join(MemberRole::Host).await;
+    lab.until_same().await;
+    lab.downgrade(second);
+    lab.downgrade(host);
+    let both = format!("upgrade {}, {}, then", lab.name(second), lab.name(host));
+    assert_upgrade_required(&lab.write(feature()).await.unwrap_err(), &both);
+    lab.upgrade(second);
+    let one = format!("upgrade {}, then", lab.name(host));
+    assert_upgrade_required(&lab.write(feature()).await.unwrap_err(), &one);
+    lab.write(new_bridge("red")).await.unwrap();
+    lab.assert_log_version(LogVersion::V1).await;
+
+    lab.upgrade(host);
+    lab.nodes[&host].propose(feature(), author(), None).await.unwrap();
+    lab.assert_log_version(LogVersion::V2).await;
+    lab.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_leader_is_named_by_the_member_that_was_asked() {
+    let (lab, ids) = Lab::of_three().await;
+    let leader = lab.leader().await;
+    lab.downgrade(leader);
+    let asked = ids.into_iter().find(|id| *id != leader).unwrap();
+    let refused = lab.nodes[&asked].propose(feature(), author(), None).await.unwrap_err();
+    assert_upgrade_required(&refused, &format!("upgrade {}, then", lab.name(leader)));
+    lab.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_member_that_is_down_holds_up_the_first_use_only() {
+    let (mut lab, [_, _, third]) = Lab::of_three().await;
+    lab.write(Action::Begin(NodeId(third))).await.unwrap();
+    lab.kill(third).await;
+    let remedy = format!("start or remove {} (", lab.name(third));
+    assert_upgrade_required(&lab.write(feature()).await.unwrap_err(), &remedy);
+    lab.begin(third, None).await;
+    lab.write(feature()).await.unwrap();
+    lab.kill(third).await;
+    lab.write(put(slow(20), Presence::Any)).await.unwrap();
+    lab.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_is_refused_or_changes_nothing_keeps_the_way_back_open() {
+    let lab = Lab::new().await;
+    let refused = lab.write(put(slow(10), Presence::Present)).await.unwrap_err();
+    assert_eq!(refused.reason, ErrorReason::ResourceNotFound);
+    let defaults = lab.write(put(Failover::DEFAULT, Presence::Any)).await.unwrap();
+    assert!(matches!(defaults.answer, Answer::Unchanged(_)));
+    lab.assert_log_version(LogVersion::V1).await;
+    lab.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_host_that_is_admitted_but_not_running_yet_counts_with_its_release() {
+    let mut lab = Lab::new().await;
+    let old = lab.admit(MemberRole::Host, LogVersion::V1).await.unwrap();
+    lab.admit(MemberRole::Host, LogVersion::V2).await.unwrap();
+    let remedy = format!("start or remove {} (", lab.name(old));
+    assert_upgrade_required(&lab.write(feature()).await.unwrap_err(), &remedy);
+    lab.write(Action::Expel(NodeId(old))).await.unwrap();
+    lab.write(feature()).await.unwrap();
+    lab.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_old_release_cannot_join_while_the_version_is_being_raised_or_later() {
+    let mut lab = Lab::new().await;
+    // The leader waits for this one's answer, and the old host asks meanwhile.
+    lab.admit(MemberRole::Host, LogVersion::V2).await.unwrap();
+    let leader = lab.nodes[&1].clone();
+    let raising = tokio::spawn(async move { leader.propose(feature(), author(), None).await });
+    tokio::time::sleep(Duration::from_millis(100)).await;
+    assert!(!raising.is_finished());
+    for _ in 0..2 {
+        let refused = lab.admit(MemberRole::Host, LogVersion::V1).await.unwrap_err();
+        assert_eq!(refused.reason, ErrorReason::NotInThisRelease);
+        assert!(refused.message.contains("uses log version 2"), "{refused}");
+    }
+    raising.await.unwrap().unwrap();
+    let state = lab.nodes[&1].state();
+    assert_eq!((state.members.iter().count(), state.tokens.iter().count()), (2, 2));
+    lab.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_snapshot_carries_the_version_to_a_new_member() {
+    let mut lab = Lab::with(super::Timing { snapshot_after: 20, ..Default::default() }).await;
+    lab.write(feature()).await.unwrap();
+    for number in 0..60 {
+        lab.write(new_bridge(&format!("b{number}"))).await.unwrap();
+    }
+    lab.until("the log was cut", |lab| (lab.nodes[&1].status().first_index > 20).then_some(()))
+        .await;
+    lab.join(MemberRole::Host).await;
+    lab.assert_log_version(LogVersion::V2).await;
+    lab.stop().await;
+}

@@ -1,0 +1,78 @@
+//! A command is stamped with version 1 exactly when release 0.1.0 knows all of its fields.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::sync::LazyLock;
+
+use proptest::prelude::*;
+use prost::Message as _;
+use prost::encoding::{DecodeContext, decode_key, decode_varint, skip_field};
+use prost_types::field_descriptor_proto::Type;
+use prost_types::{DescriptorProto, FileDescriptorSet};
+
+use crate::{cluster, testing};
+
+/// Each message in a command of release 0.1.0, with its field numbers. Frozen.
+const V1_FIELDS: &str = include_str!("v1_fields.txt");
+
+/// Newer fields that have no effect on the state, so that an older member may drop them.
+const DROPPABLE: [&str; 1] = ["cluster.v1.Admit.supported_log_version"];
+
+/// Every message by its name, without the leading `sluice.`.
+static MESSAGES: LazyLock<BTreeMap<String, DescriptorProto>> = LazyLock::new(|| {
+    let mut pending = Vec::new();
+    for file in FileDescriptorSet::decode(crate::DESCRIPTORS).unwrap().file {
+        let Some(scope) = file.package().strip_prefix("sluice.") else { continue };
+        pending.extend(file.message_type.iter().map(|it| (scope.to_owned(), it.clone())));
+    }
+    let mut messages = BTreeMap::new();
+    while let Some((scope, message)) = pending.pop() {
+        let name = format!("{scope}.{}", message.name());
+        pending.extend(message.nested_type.iter().map(|nested| (name.clone(), nested.clone())));
+        messages.insert(name, message);
+    }
+    messages
+});
+
+/// Collects the fields in an encoded message that release 0.1.0 would drop.
+fn find_newer_fields(message: &str, mut bytes: &[u8], found: &mut BTreeSet<String>) {
+    let line = V1_FIELDS.lines().find_map(|line| line.strip_prefix(message)?.strip_prefix(' '));
+    let known: Vec<u32> = line.unwrap().split(' ').map(|number| number.parse().unwrap()).collect();
+    while !bytes.is_empty() {
+        let (number, wire_type) = decode_key(&mut bytes).unwrap();
+        let mut fields = MESSAGES[message].field.iter();
+        let field = fields.find(|field| field.number().unsigned_abs() == number).unwrap();
+        let mut value = bytes;
+        skip_field(wire_type, number, &mut bytes, DecodeContext::default()).unwrap();
+        if !known.contains(&number) {
+            found.insert(format!("{message}.{}", field.name()));
+        } else if field.r#type() == Type::Message
+            && let Some(inner) = field.type_name().strip_prefix(".sluice.")
+        {
+            let len = usize::try_from(decode_varint(&mut value).unwrap()).unwrap();
+            find_newer_fields(inner, &value[..len], found);
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        cases: 512,
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn a_command_needs_version_2_exactly_if_it_holds_newer_content(command in testing::command()) {
+        let message = cluster::Command::from(&command);
+        let mut newer = BTreeSet::new();
+        find_newer_fields("cluster.v1.Command", &message.encode_to_vec(), &mut newer);
+        newer.retain(|field| !DROPPABLE.contains(&field.as_str()));
+        // A removal or a guard names its object as text.
+        let names_newer_kind = format!("{message:?}").contains("object: \"failover/");
+        prop_assert_eq!(
+            message.version > 1,
+            !newer.is_empty() || names_newer_kind,
+            "see bridge-model/src/replicated/version.rs: {:?}", newer
+        );
+    }
+}
