@@ -51,6 +51,7 @@ impl Action {
         match self {
             Self::Change(change) => of_change(change),
             Self::Restore(site) => of_site(site),
+            Self::Grant(term) if term.failover.unless_default().is_some() => LogVersion::V2,
             Self::Confirm(_)
             | Self::Revert { .. }
             | Self::Rollback { .. }
