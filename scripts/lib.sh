@@ -99,19 +99,15 @@ need_nextest() {
     rm -rf "$SLUICE_TARGET/tools/build"
 }
 
-# Where the lab finds the binaries: optimised, or with SLUICE_BUILD=test those that the Rust tests use, which have
-# debug assertions and overflow checks.
-SLUICE_BIN=$SLUICE_TARGET/demo
-[[ ${SLUICE_BUILD-} != test ]] || SLUICE_BIN=$SLUICE_TARGET/debug
-export SLUICED=${SLUICED:-$SLUICE_BIN/sluiced} SLUICE=${SLUICE:-$SLUICE_BIN/sluice}
-export SLUICE_WITNESS=${SLUICE_WITNESS:-$SLUICE_BIN/sluice-witness}
+# Where the lab finds the binaries.
+export SLUICED=${SLUICED:-$SLUICE_TARGET/demo/sluiced} SLUICE=${SLUICE:-$SLUICE_TARGET/demo/sluice}
+export SLUICE_WITNESS=${SLUICE_WITNESS:-$SLUICE_TARGET/demo/sluice-witness}
 
-# Builds the daemon, the CLI, the witness, and what measures them. In one go: other packages together would
+# Builds the daemon, the CLI, the witness, and what measures them, optimised. In one go: other packages together would
 # want other features of the crates that they share, and have them compiled anew.
 build_binaries() {
-    local what=(--profile demo -p daemon -p cli -p cluster -p loadgen -p perf)
-    [[ ${SLUICE_BUILD-} != test ]] || what=(--workspace --tests)
-    cargo build --locked --manifest-path "$SLUICE_ROOT/Cargo.toml" "${what[@]}" --bins 2>&1 | progress >&2
+    cargo build --locked --profile demo --manifest-path "$SLUICE_ROOT/Cargo.toml" \
+        -p daemon -p cli -p cluster -p loadgen -p perf --bins 2>&1 | progress >&2
 }
 
 # Passes on what a build has to say, and of the hundreds of crates that it compiles only their number now and then.
