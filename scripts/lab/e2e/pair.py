@@ -12,6 +12,7 @@ import os
 import signal
 import time
 
+from .. import timers
 from ..fabric import Fabric
 from ..foreign import KernelBridge
 from ..gateway import Gateway
@@ -30,7 +31,7 @@ UP_ONE, DOWN_ONE = "machine to server", "server to machine"  # known to each oth
 
 # How long streams must have passed without loss before the next fault: by then the cluster has committed
 # an epoch in which everybody may take over again.
-REARMED_SECONDS = float(os.environ.get("SLUICE_LAB_REARMED_SECONDS", "3"))
+REARMED_SECONDS = float(os.environ.get("SLUICE_LAB_REARMED_SECONDS", 3 + 2 * timers.LEASE_SECONDS))
 
 
 def site(fabric, physical, names=(*GATEWAYS, COMPUTE)):
@@ -49,6 +50,8 @@ def site(fabric, physical, names=(*GATEWAYS, COMPUTE)):
 
 class Pair:
     """The hosts, joined and with the site; a context manager. `watch` starts the streams."""
+
+    TIMERS = timers.FAILOVER
 
     def __init__(self, report):
         self.report = report
@@ -129,6 +132,8 @@ class Pair:
             gateway.cli("cluster", "join", "-", "--timeout", "60s", text=first.token(role), timeout=90)
         if not first.wait_voters(*GATEWAYS, WITNESS, seconds=60):
             raise LabError(f"the gateways and the witness do not vote: {first.cluster()}")
+        if self.TIMERS:
+            first.apply(json.dumps({"failover": self.TIMERS}))
         first.apply(site(self.fabric, self.physical()))
         self.settle()
 
@@ -278,6 +283,12 @@ class Pair:
         finally:
             daemon.send_signal(signal.SIGCONT)
         return lambda: None
+
+    def freeze(self, name):
+        """SIGSTOP, and SIGCONT."""
+        daemon = self.gateways[name].daemon
+        daemon.send_signal(signal.SIGSTOP)
+        return lambda: daemon.send_signal(signal.SIGCONT)
 
     def unplug(self, name):
         """Its trunks have no carrier."""

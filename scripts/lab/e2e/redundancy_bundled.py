@@ -9,7 +9,7 @@ import types
 from ..foreign import OpenVswitch
 from ..netns import wait_until
 from .pair import GATEWAYS, Pair
-from .redundancy_lease import SPARED, play, steady
+from .redundancy_lease import judge_planned, play, steady
 
 SYSTEM = "02:00:00:00:00:01"
 
@@ -69,9 +69,7 @@ def run(report):
         steady(report, pair)
         for what, step in _steps(pair):
             fault = play(pair, lambda step=step: (step(), lambda: None)[1])
-            lost = sum(outcome.lost for outcome in fault.during.values())
-            report.check(f"{what}: {lost} frames lost, of {SPARED:.0f}, and none twice",
-                         fault.once and lost <= SPARED and not fault.trouble, fault)
+            judge_planned(report, what, fault)
         first = GATEWAYS[1]
         report.check("the switch uses both links", wait_until(lambda: pair.members(first) == set(GATEWAYS), 30),
                      pair.ovs.appctl("bond/show", first))

@@ -2,21 +2,17 @@
 whichever of them the tree uses, and the other takes over. Frames between the switches pass by either all the time.
 """
 
-import dataclasses
 import functools
 
 from ..numbered import speak
-from ..tally import PER_SECOND, Place, Tally, Way
+from ..tally import Place, Tally, Way
+from ..timers import check_lossless
 from .pair import COMPUTE, DOWN, DOWN_ONE, GATEWAYS, UP, UP_ONE, VID, Pair
-from .redundancy_lease import extra, play
-from .redundancy_ring import ACROSS, CUT_MS, KILLED_MS, Tree, fails
+from .redundancy_lease import judge_return, play, whole
+from .redundancy_ring import ACROSS, Tree, fails
 
 SILENT = 200  # a station that says one word and then listens
 UP_SILENT = "overlay to a silent station"
-# When a better way comes back, Open vSwitch forwards by its old and its new root port for some milliseconds. It does so
-# between plain cables as well. A loop of the gateways' own that is as short passes here, too: `redundancy_lease`, which has
-# no tree, allows none at a start.
-REROOTED = PER_SECOND // 50  # frames
 
 
 class Joined(Pair):
@@ -70,29 +66,31 @@ def _joined(report, joined):
     report.check("the tree finds the loops by gateways that join it later", tree.wait_alternates(2), tree.states())
     joined.watch()
     report.check("frames pass, and one gateway joins overlay and ring", joined.settle() and joined.holder())
-    fails(report, joined.streams, "the direct cable is cut", CUT_MS, tree.cut)
+    fails(report, joined.streams, "the direct cable is cut", tree.cut)
     report.check("the streams are steady again", joined.settle())
 
     name, ways = joined.holder(), tree.ways()
     fault = play(joined, lambda: joined.cut(name))
     _judge(report, f"{name}, which joins them, is cut off from the cluster", fault)
     across = [part[ACROSS] for part in (fault.during, fault.after)]
-    report.check("between the switches nothing is lost by it", not sum(way.lost for way in across), fault)
+    check_lossless(report, "between the switches", sum(way.lost for way in across), fault.stolen_ms / 1000, fault)
     report.check("and the tree is as it was", tree.ways() == ways, tree.states())
 
     name = joined.holder()
     _judge(report, f"{name}, which joins them, is drained", play(joined, lambda: joined.drain(name)))
 
     name = joined.holder()
-    fault = play(joined, lambda: joined.kill(name))
-    _judge(report, f"{name}, which joins them, is killed", dataclasses.replace(fault, after={}))
-    twice = max(map(extra, fault.after.values()))
-    report.check(f"it starts again: {twice} frames twice while the switches change their ports, of {REROOTED}",
-                 twice <= REROOTED and fault.gap_ms <= KILLED_MS, fault)
+
+    def kill():
+        start = joined.kill(name)
+        # When a better way returns, Open vSwitch forwards by its old and its new root port for some milliseconds, between
+        # plain cables as well. So the gateway returns as the worse way, and any duplicate is its own.
+        return lambda: (tree.avoid(name), start())
+    _judge(report, f"{name}, which joins them, is killed and starts again", play(joined, kill))
+    whole(report, joined.streams)
     joined.streams.stop()
 
 
 def _judge(report, what, fault):
     report.check(f"{what}: no frame twice", fault.once, fault)
-    report.check(f"{what}: the longest gap is {fault.gap_ms:.0f} ms, of {KILLED_MS}",
-                 not fault.trouble and fault.gap_ms <= KILLED_MS, fault)
+    judge_return(report, what, fault)

@@ -9,17 +9,18 @@ import os
 import time
 
 from ..netns import wait_until
+from ..timers import LEASE_SECONDS
 from .pair import GATEWAYS, Pair
 from .redundancy_joined import Joined
+from .redundancy_lease import LASTS
 from .redundancy_mlag import Bond
 
 ALL = os.environ.get("SLUICE_LAB_PAIRS") == "all"
 _MODES = {"lease": Pair, "mlag": Bond, "stp-transparent": Joined}
 _LASTING = {"is dead": Pair.kill, "has no trunk": Pair.unplug, "is drained": Pair.drain,
             "is cut off from the cluster": Pair.cut, "has no underlay": Pair.isolate}
-_PASSING = {"loses its trunk": Pair.unplug, "stands still": lambda pair, name: pair.pause(name, 0.3), "is killed": Pair.kill,
+_PASSING = {"loses its trunk": Pair.unplug, "stands still": lambda pair, name: pair.pause(name, 0.3 + LEASE_SECONDS), "is killed": Pair.kill,
             "is cut off from the cluster": Pair.cut, "loses its underlay": Pair.isolate}
-_LASTS = 1.0  # seconds, of what passes
 _PATIENCE = 30  # seconds: for a start, an election, and a spanning tree's change of mind
 
 
@@ -48,7 +49,7 @@ def _comes_back(report, pair, names, lasting, passing):
     bring_back = _LASTING[lasting](pair, gone)
     is_alone = pair.gateways[last].wait_reason("SINGLE_FAILURE") and _flows(pair, 0.5)
     mend = _PASSING[passing](pair, last)
-    time.sleep(_LASTS)
+    time.sleep(LASTS)
     mend()
     is_back = _flows(pair, 0.2)
     report.check(f"{gone} {lasting}, and {last} {passing} for a moment: it forwards again",

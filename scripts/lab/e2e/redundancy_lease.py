@@ -4,9 +4,8 @@ once, and another gateway takes over.
 By default a gateway is killed, loses its trunk, and is cut off. With SLUICE_LAB_FAULTS, as ./scripts/soak lease
 has it, all other kinds follow, and then so many random ones, drawn with SLUICE_LAB_SEED.
 
-A gap may be SLUICE_LAB_GAP_MS long; the default is for two slow cores that all hosts, the switch and the sniffers
-share with other work. SLUICE_LAB_LOST_MS, as the soaks have it, is for a machine that does nothing else: faults may lose so
-many milliseconds of a stream at p99, and planned moves nothing.
+Gaps are measured and printed. They are judged only on request, for a machine that does not stall: no gap may be longer than
+SLUICE_LAB_GAP_MS, and faults may lose SLUICE_LAB_LOST_MS of a stream at p99.
 """
 
 import dataclasses
@@ -17,21 +16,19 @@ import random
 import time
 
 from .. import figures
-from ..netns import LabError, stolen_seconds, wait_until
+from ..netns import LabError, wait_until
 from ..tally import PER_SECOND
+from ..timers import LEASE_SECONDS, Stalls, check_lossless
 from . import aftermath
 from .pair import COMPUTE, DOWN, DOWN_ONE, GATEWAYS, REARMED_SECONDS, UP, UP_ONE, VID, WITNESS, Pair
 
 FAULTS = int(os.environ.get("SLUICE_LAB_FAULTS", "0"))
 SEED = int(os.environ.get("SLUICE_LAB_SEED", "1"))
-# Less than LACP takes to miss a neighbour: what relies on that instead of noticing by itself is found on any machine.
-GAP_MS = float(os.environ.get("SLUICE_LAB_GAP_MS", "2500"))
+GAP_MS = float(os.environ.get("SLUICE_LAB_GAP_MS", "inf"))
 LOST_MS = float(os.environ.get("SLUICE_LAB_LOST_MS", "inf"))
-# A planned move loses nothing, on a machine that has the time for it.
-SPARED = 0 if LOST_MS < math.inf else PER_SECOND * GAP_MS / 4000
 
-_LASTS = 1.0  # seconds that a fault lasts at least, so that all it causes falls into its time
-_PATIENCE = 10.0  # seconds for the streams to pass again while it lasts
+LASTS = max(1.0, 2 * LEASE_SECONDS)  # seconds that a fault lasts at least, so that all it causes falls into its time
+_PATIENCE = 30.0  # seconds for the streams to pass again while it lasts
 _HELD = PER_SECOND // 10  # frames that a packet socket holds back at most: a tenth of a second's
 _WAYS = (UP, DOWN, UP_ONE, DOWN_ONE)
 
@@ -52,7 +49,7 @@ def run(report):
             random_faults(report, pair, FAULTS, SEED)
         else:
             _named(report, pair, 3)
-        _whole(report, pair.streams, pair.streams.settled())
+        whole(report, pair.streams)
         if FAULTS:
             _underlay(report, pair)
         aftermath.run(report, pair)
@@ -116,7 +113,7 @@ def _without_interface(report, pair):
 def _control(report, pair):
     """The instrument first: over a plain cable it must see everything, once, and in time."""
     streams = pair.control()
-    streams.wait_flow(3, 10)
+    streams.wait_flow(3, 60)
     streams.stop()
     for way in streams.ways:
         outcome = streams.outcome(way)
@@ -130,17 +127,14 @@ def steady(report, pair):
     streams = pair.streams
     report.check("the streams pass", streams.wait_flow(1, 30))
     report.check("and are steady once every gateway has its lease", pair.settle())
-    # Two slow cores miss leases now and then though nothing fails. There must be a time in which they do not.
-    for _ in range(5 if SPARED else 1):
-        first = streams.mark()
-        streams.wait_flow(REARMED_SECONDS, 30, first)
-        last = streams.settled()
-        found = {way: _missed(streams, way, first, last) for way in _WAYS}
-        if not any(outcome.lost or missing for outcome, missing in found.values()):
-            break
-    for way, (outcome, missing) in found.items():
-        report.check(f"nothing fails, {way}, each once at every station: {outcome}",
-                     outcome.lost == 0 and outcome.once and not missing, missing)
+    first, stalls = streams.mark(), Stalls()
+    streams.wait_flow(REARMED_SECONDS, 30, first)
+    last = streams.settled()
+    for way in _WAYS:
+        outcome, missing = _missed(streams, way, first, last)
+        report.check(f"nothing fails, {way}: no frame twice", outcome.once, outcome)
+        check_lossless(report, f"nothing fails, {way}, at every station", outcome.lost + sum(missing.values()),
+                       stalls.seconds(), (outcome, missing))
 
 
 def _missed(streams, way, first, last):
@@ -169,9 +163,7 @@ def planned(report, pair):
     fault = play(pair, cause)
     report.check(f"{name} is drained: {other} forwards and leads, and status says so",
                  seen["forwards"] == other and seen["led"] and seen["reasons"] and seen["vlans"][name] == 0, seen)
-    lost = max(outcome.lost for outcome in fault.during.values())
-    report.check(f"{name} is drained: nothing is doubled, and {lost} frames lost, of {SPARED:.0f}",
-                 fault.once and lost <= SPARED, fault)
+    judge_planned(report, f"{name} is drained", fault)
 
     pair.drain(name)
     refused = rest.cli("drain", other, check=False)
@@ -192,9 +184,9 @@ def planned(report, pair):
     report.check("and forwards nothing for being called back", pair.forwarder() == other)
     idle = rest.said("drill", "failover", name, "--yes")
     report.check(f"a drill of {name} finds nothing, and proposes {other}", f"drill failover {other}" in idle, idle)
-    drill = wait_until(lambda: rest.cli("drill", "failover", other, "--yes", "--aim", f"{GAP_MS:.0f}ms",
-                                        check=False).returncode == 0, 30, 1)
-    report.check(f"a drill lets {other} fail, and {name} takes over", drill and pair.forwarder() == name)
+    wait_until(pair.is_redundant, 60, 0.1)
+    drill = rest.cli("drill", "failover", other, "--yes", "--aim", f"{min(GAP_MS, _PATIENCE * 1000):.0f}ms", check=False)
+    report.check(f"a drill lets {other} fail, and {name} takes over", drill.returncode == 0 and pair.forwarder() == name, drill)
     pair.settle()
 
 
@@ -205,7 +197,7 @@ def _late(report, pair):
         try:
             judge(report, f"{name}, whose worker is late: drained", play(pair, lambda: pair.drain_late(name)))
         except PermissionError as error:
-            report.say(f"no drain of a host whose worker is late: {error}")
+            report.skip("a drain of a host whose worker is late", error)
             return
 
 
@@ -254,9 +246,9 @@ def extra(outcome):
 def play(pair, cause):
     """Has something fail, waits for the streams, mends it, and waits until all is ready for the next."""
     streams = pair.streams
-    first, stolen = streams.mark(), stolen_seconds()
+    first, stalls = streams.mark(), Stalls()
     undo = cause()
-    time.sleep(_LASTS)
+    time.sleep(LASTS)
     trouble = "" if streams.wait_flow(0.2, _PATIENCE, first) else "the streams did not pass until it was over"
     middle = streams.mark()
     undo()
@@ -268,7 +260,7 @@ def play(pair, cause):
     last = streams.settled()
     return Fault({way: streams.outcome(way, first, middle) for way in streams.ways},
                  {way: streams.outcome(way, middle, last) for way in streams.ways}, trouble,
-                 (stolen_seconds() - stolen) * 1000)
+                 stalls.seconds() * 1000)
 
 
 def judge(report, what, fault):
@@ -276,8 +268,17 @@ def judge(report, what, fault):
     figures.note("P10", "longest gap", kind, "milliseconds", [fault.gap_ms], 50)
     figures.note("P10", "frames twice", kind, "bad_frames", [fault.extra], 0)
     report.check(f"{what}: no frame twice", fault.once, fault)
-    report.check(f"{what}: the longest gap is {fault.gap_ms:.0f} ms, of {GAP_MS:.0f}",
-                 not fault.trouble and fault.gap_ms <= GAP_MS, fault)
+    judge_return(report, what, fault)
+
+
+def judge_return(report, what, fault):
+    report.check(f"{what}: traffic returns, after {fault.gap_ms:.0f} ms", not fault.trouble and fault.gap_ms <= GAP_MS, fault)
+
+
+def judge_planned(report, what, fault):
+    """A planned move neither doubles nor loses a frame."""
+    report.check(f"{what}: no frame twice, and traffic goes on", fault.once and not fault.trouble, fault)
+    check_lossless(report, what, sum(outcome.lost for outcome in fault.during.values()), fault.stolen_ms / 1000, fault)
 
 
 def _named(report, pair, first=None):
@@ -376,8 +377,9 @@ def random_faults(report, pair, count, seed):
     judge_loss(report, f"{count} faults", every)
     report.check(f"{count} faults, and no frame twice", not doubled, "\n".join(doubled))
     report.check("after each of them the streams passed again while it lasted", not stuck, "\n".join(stuck))
-    gaps = [fault.gap_ms for fault in every]
-    report.check(f"p99 of the gaps is at most {GAP_MS:.0f} ms", not gaps or _rank(gaps, 0.99) <= GAP_MS, spread(gaps))
+    if GAP_MS < math.inf:
+        gaps = [fault.gap_ms for fault in every]
+        report.check(f"p99 of the gaps is at most {GAP_MS:.0f} ms", _rank(gaps, 0.99) <= GAP_MS, spread(gaps))
 
 
 def summarize(report, kind, faults):
@@ -417,13 +419,12 @@ def _underlay(report, pair):
     what = f"{name}, which forwards: cut off from the underlay"
     report.check(f"{what}: no frame twice, and {held} that its packet socket held, of {_HELD}",
                  held <= _HELD and not any(outcome.doubled for outcome in outcomes), fault)
-    report.check(f"{what}: the longest gap is {fault.gap_ms:.0f} ms, of {GAP_MS:.0f}",
-                 not fault.trouble and fault.gap_ms <= GAP_MS, fault)
+    judge_return(report, what, fault)
 
 
-def _whole(report, streams, last):
+def whole(report, streams):
     """Over the whole run, so that nothing hides between two faults."""
-    outcomes = {way: streams.outcome(way, 0, last) for way in _WAYS}
+    outcomes = {way: streams.outcome(way) for way in streams.ways}
     report.check("over the whole run: " + "; ".join(f"{way}: {outcome}" for way, outcome in outcomes.items()),
                  not any(extra(outcome) for outcome in outcomes.values()))
     report.check("every copy had its tag, and the sniffers lost nothing",

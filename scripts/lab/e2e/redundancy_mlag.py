@@ -12,14 +12,15 @@ import types
 from .. import numbered
 from ..capture import Port
 from ..foreign import OpenVswitch
-from ..netns import LabError, run as execute, wait_until
+from ..netns import PATIENCE, LabError, run as execute, wait_until
 from ..tally import Place, Tally, Way
+from ..timers import LEASE_SECONDS
 from .pair import DOWN_ONE, GATEWAYS, UP_ONE, VID, Pair, site
-from .redundancy_lease import SPARED, judge, judge_loss, lead, play, steady, summarize
+from .redundancy_lease import LASTS, judge, judge_loss, judge_planned, lead, play, steady, summarize, whole
 
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "1"))
 _REDIRECTED = 50  # frames
-_EXPLAIN_MS = 300  # a loss that is rare and hard to bring about again: the logs are printed
+_EXPLAIN_MS = 300 + 2000 * LEASE_SECONDS  # a loss that is rare and hard to bring about again: the logs are printed
 
 
 class Bond(Pair):
@@ -28,8 +29,9 @@ class Bond(Pair):
     def switch(self):
         leg = types.SimpleNamespace(name="segment", namespace=self.segment, device="server")
         self.ovs = OpenVswitch(self.lab, leg)
+        # Slow LACP misses a neighbour after 90 s, longer than any test waits: traffic returns only if the gateways act.
         self.ovs.vsctl("add-port", "phy", "control", "--", "add-bond", "phy", "bond0", *GATEWAYS,
-                       "bond_mode=balance-tcp", "lacp=active", "other_config:lacp-time=fast")
+                       "bond_mode=balance-tcp", "lacp=active", "other_config:lacp-time=slow")
 
     def physical(self):
         return {"gatewayBridges": [{"name": "gw", "mode": "mlag"}],
@@ -65,7 +67,7 @@ def _last(report, bond):
     alone = (wait_until(lambda: bond.enabled() == {last}, 10, 0.05)
              and bond.gateways[last].wait_reason("MEMBER_SILENT"))
     before = changes()
-    bond.pause(last, 1.0)
+    bond.pause(last, LASTS)
     report.check(f"{last} is the only one left and stands still: its link stays up",
                  alone and changes() == before, bond.gateways[last].log(5))
     start()
@@ -101,9 +103,7 @@ def _own_guest(report, bond):
         seen.append(bond.enabled())
         return undo
     fault = play(bond, drain)
-    lost = sum(outcome.lost for outcome in fault.during.values())
-    report.check(f"{name} is drained: its guest loses {lost} frames, of {SPARED:.0f}",
-                 lost <= SPARED and not fault.trouble, fault)
+    judge_planned(report, f"{name} is drained, as its guest sees it", fault)
     report.check("and when `drain` answers, the switch sends by the other one alone", seen == [{GATEWAYS[1]}], seen)
     bond.streams.stop()
 
@@ -159,7 +159,7 @@ def _redirected(report, bond):
             wait_until(arrives, 10, 0.05)
             for _ in range(_REDIRECTED):
                 far.send(numbered.frame(sender, number, None, server))
-            wait_until(lambda number=number: len(seen(number)) >= _REDIRECTED, 5)
+            wait_until(lambda number=number: len(seen(number)) >= _REDIRECTED, PATIENCE)
             report.check(f"case 66: the link of {name} is down, and what a foreign endpoint sends there arrives once",
                          len(seen(number)) == _REDIRECTED, len(seen(number)))
             known = bond.gateways[other].cli("fdb", "show", "--mac", numbered.address(sender)).stdout
@@ -188,7 +188,7 @@ def run(report):
                     ("kill -9 of the leader", bond.kill_leader),
                     ("link down", bond.unplug),
                     ("cut off from the cluster", bond.cut),
-                    ("frozen for 1 s", lambda name: bond.pause(name, 1.0)),
+                    ("frozen", bond.freeze),
                     ("stopped and started", bond.stop),
                     ("drained and called back", bond.drain)):
                 for name in GATEWAYS:
@@ -202,13 +202,13 @@ def run(report):
                                      wait_until(bond.is_redundant, 30, 0.1))
                     faults.setdefault(what, []).append(fault)
                     if cause in (bond.stop, bond.drain):
-                        lost = sum(outcome.lost for outcome in fault.during.values())
-                        report.check(f"{name}: {what}: {lost} frames lost, of {SPARED:.0f}", lost <= SPARED, fault)
+                        judge_planned(report, f"{name}: {what}", fault)
         _recabled(report, bond)
         _last(report, bond)
         for what, found in faults.items():
             summarize(report, what, found)
             judge_loss(report, what, found)
+        whole(report, bond.streams)
         bond.streams.stop()
         _own_guest(report, bond)
         _redirected(report, bond)

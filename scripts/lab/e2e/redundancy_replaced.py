@@ -9,8 +9,9 @@ import os
 import shutil
 
 from ..netns import wait_until
+from ..timers import Stalls, check_lossless
 from .pair import GATEWAYS, REARMED_SECONDS, WITNESS, Pair
-from .redundancy_lease import SPARED, judge, play
+from .redundancy_lease import judge, play
 
 
 def run(report):
@@ -43,15 +44,15 @@ def run(report):
 
 def _remove(report, pair, rest, name):
     """Two are left that may vote. Nobody may stop forwarding for that."""
-    first = pair.streams.mark()
+    first, stalls = pair.streams.mark(), Stalls()
     removed = wait_until(lambda: rest.cli("cluster", "remove", name, "--yes", check=False).returncode == 0, 30, 0.5)
     report.check(f"{name} is removed, and status says that nobody takes over",
                  removed and rest.wait_reason("NO_FAILOVER"), rest.reasons())
     # Until leases of the time before are certainly over.
     passes = pair.streams.wait_flow(REARMED_SECONDS, 30, pair.streams.mark())
     outcomes = {way: pair.streams.outcome(way, first) for way in pair.streams.ways}
-    lost = max(outcome.lost for outcome in outcomes.values())
-    report.check(f"{name} is removed: nothing is doubled, and {lost} frames lost, of {SPARED:.0f}",
-                 passes and lost <= SPARED and all(outcome.once for outcome in outcomes.values()),
-                 "\n".join(f"{way}: {outcome}" for way, outcome in outcomes.items()))
+    seen = "\n".join(f"{way}: {outcome}" for way, outcome in outcomes.items())
+    report.check(f"{name} is removed: no frame twice, and traffic goes on",
+                 passes and all(outcome.once for outcome in outcomes.values()), seen)
+    check_lossless(report, f"{name} is removed", sum(outcome.lost for outcome in outcomes.values()), stalls.seconds(), seen)
     report.check("and no VLAN waits for a host that is gone", "VLANS_WAITING" not in str(rest.reasons()), rest.reasons())

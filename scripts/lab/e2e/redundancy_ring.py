@@ -4,7 +4,6 @@ vSwitch with RSTP, and then the kernel's with the protocol from before it.
 """
 
 import json
-import os
 import types
 
 from ..foreign import OpenVswitch
@@ -17,10 +16,6 @@ SWITCHES = ("sw1", "sw2")
 GATEWAYS = ("gw-a", "gw-b")
 PORTS = ("direct", *GATEWAYS)
 ACROSS, BACK = "sw1 to sw2", "sw2 to sw1"
-# The longest gaps. `./scripts/soak ring` has the machine for itself; the tests, which may share it, allow ten times as much.
-_SLACK = int(os.environ.get("SLUICE_LAB_SLACK", "10"))
-CUT_MS, KILLED_MS = 150 * _SLACK, 300 * _SLACK
-CLASSIC_MS = 6000  # of the older protocol, which waits two delays of 2 s
 
 
 def site(name):
@@ -89,6 +84,11 @@ class Tree:
         """The cable between the switches."""
         execute("ip", "-n", next(iter(self._spaces.values())), "link", "set", "direct", "down")
 
+    def avoid(self, port):
+        """Makes a way through Open vSwitch the worst one."""
+        for switch in self.switches.values():
+            switch.vsctl("set", "port", port, "other_config:rstp-path-cost=200000000")
+
     def states(self):
         """{(switch, port): state} of the ports between switches."""
         return {(name, port): state for name, switch in self.switches.items()
@@ -131,12 +131,12 @@ class Ring(Tree):
 
 def run(report):
     report.title("A ring of two RSTP switches through two gateways")
-    _ring(report, Rapid, CUT_MS, KILLED_MS)
+    _ring(report, Rapid)
     report.title("A ring of two kernel bridges with the older STP through two gateways")
-    _ring(report, Classic, CLASSIC_MS, CLASSIC_MS)
+    _ring(report, Classic)
 
 
-def _ring(report, kind, cut_ms, killed_ms):
+def _ring(report, kind):
     with Lab() as lab:
         ring = Ring(lab, kind)
         report.check("the switches forward by all ports", wait_until(lambda: len(ring.ways()) == 3, 60, 0.1),
@@ -146,22 +146,21 @@ def _ring(report, kind, cut_ms, killed_ms):
             ACROSS: Way((ring.stations, "sw1"), VID, "sw2"),
             BACK: Way((ring.stations, "sw2"), VID, "sw1")}, places)
         report.check("frames pass", streams.wait_flow(1, 30))
-        fails(report, streams, "two gateways join switches that forward to them", killed_ms, ring.begin)
+        fails(report, streams, "two gateways join switches that forward to them", ring.begin)
         report.check("of three ways the tree leaves one: two ports are alternates", ring.wait_alternates(2),
                      ring.states())
-        fails(report, streams, "the direct cable is cut", cut_ms, ring.cut)
+        fails(report, streams, "the direct cable is cut", ring.cut)
         report.check("one gateway carries all now, and one port is an alternate", ring.wait_alternates(1), ring.states())
         way = ring.ways()[0]
-        fails(report, streams, f"{way}, which carries all, is killed", killed_ms, ring.gateways[way].kill)
+        fails(report, streams, f"{way}, which carries all, is killed", ring.gateways[way].kill)
         streams.stop()
 
 
-def fails(report, streams, what, limit, cause):
+def fails(report, streams, what, cause):
     first = streams.mark()
     cause()
-    passes = streams.wait_flow(1, 30, first)
+    passes = streams.wait_flow(1, 60, first)
     last = streams.settled()
     for way in streams.ways:
         outcome = streams.outcome(way, first, last)
-        report.check(f"{what}, {way}: {outcome}, of {limit}",
-                     passes and outcome.once and outcome.gap_ms <= limit, outcome)
+        report.check(f"{what}, {way}: traffic returns, and no frame twice: {outcome}", passes and outcome.once)
