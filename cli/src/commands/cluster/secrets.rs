@@ -1,14 +1,14 @@
 //! What lets hosts and clients in: tokens and certificates.
 
-use std::fs::OpenOptions;
+mod files;
+
 use std::io::{Read as _, Write};
-use std::os::unix::fs::OpenOptionsExt as _;
-use std::path::Path;
 use std::time::Duration;
 
 use proto::v1::create_token_request::Purpose;
 use proto::v1::{CreateTokenRequest, IssueCertificateRequest, RevokeTokenRequest};
 
+use self::files::ClientFiles;
 use crate::args::{ClusterCertificate, ClusterToken};
 use crate::client::Client;
 use crate::exit::Exit;
@@ -83,10 +83,10 @@ pub(super) async fn certificate<W: Write>(
     given: &ClusterCertificate,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let at = |suffix: &str| given.directory.join(format!("{}{suffix}", given.name));
-    let (certificate, key, ca) = (at(".crt"), at(".key"), given.directory.join("ca.crt"));
+    let files = ClientFiles::lock(&given.directory, &given.name)?;
+    let ClientFiles { certificate, key, ca, .. } = &files;
     // Nobody could make them again.
-    let there = [&key, &certificate].into_iter().find(|path| path.exists());
+    let there = [key, certificate].into_iter().find(|path| path.exists());
     if let (Some(path), false) = (there, given.replace) {
         return Err(Failure::Exists { path: path.clone() });
     }
@@ -97,14 +97,12 @@ pub(super) async fn certificate<W: Write>(
     };
     let mut service = client.cluster();
     let answer = client.call("issue a certificate", service.issue_certificate(request)).await?;
-    let is_of_another = std::fs::read_to_string(&ca).is_ok_and(|there| there != answer.ca);
+    let is_of_another = std::fs::read_to_string(ca).is_ok_and(|there| there != answer.ca);
     if is_of_another && !given.replace {
-        return Err(Failure::Exists { path: ca });
+        return Err(Failure::Exists { path: ca.clone() });
     }
-    write(&key, &answer.key, 0o600)?;
-    write(&certificate, &answer.certificate, 0o644)?;
-    write(&ca, &answer.ca, 0o644)?;
-    let names = [&certificate, &key, &ca].map(|path| path.display().to_string()).to_vec();
+    files.write(&answer)?;
+    let names = [certificate, key, ca].map(|path| path.display().to_string()).to_vec();
     let text = format!(
         "wrote {}\n  use it with: --endpoints https://HOST:PORT --ca {} --cert {} --key {}\n",
         names.join(", "),
@@ -115,15 +113,4 @@ pub(super) async fn certificate<W: Write>(
     let value = serde_json::json!({ "certificate": names[0], "key": names[1], "ca": names[2] });
     out.report(&Report { value: &value, names, text })?;
     Ok(Exit::Ok)
-}
-
-fn write(path: &Path, text: &str, mode: u32) -> Result<(), Failure> {
-    let fail = |source| Failure::Write { path: path.to_owned(), source };
-    if let Some(directory) = path.parent().filter(|directory| !directory.as_os_str().is_empty()) {
-        std::fs::create_dir_all(directory).map_err(fail)?;
-    }
-    let mut options = OpenOptions::new();
-    let mut file =
-        options.write(true).create(true).truncate(true).mode(mode).open(path).map_err(fail)?;
-    file.write_all(text.as_bytes()).map_err(fail)
 }
