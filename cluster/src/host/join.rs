@@ -226,7 +226,7 @@ async fn stage(shared: &Arc<Shared>, response: JoinResponse) -> Result<Identity,
     let directory = shared.directory.clone();
     blocking(move || {
         let (_keys, staging) = (directory.lock_keys()?, directory.joining());
-        trust::keep(&staging.tls(), given)?;
+        trust::keep(&staging.tls(), &given)?;
         let path = staging.fresh_store()?;
         let store = Store::open(&path, Execution::Inline).map_err(|error| storage(&error))?;
         store.set_identity(identity).map_err(|error| storage(&error))?;

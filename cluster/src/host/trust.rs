@@ -193,7 +193,7 @@ pub(super) struct Given {
 }
 
 /// Keeps what a host that joins was given, in a directory that is not in force yet.
-pub(super) fn keep(directory: &Path, given: Given) -> Result<(), Failure> {
+pub(super) fn keep(directory: &Path, given: &Given) -> Result<(), Failure> {
     let files = KeyDirectory::new(directory);
     let parts = [
         (Root::Peer, &given.peer_ca, &given.keys.0),

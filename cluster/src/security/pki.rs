@@ -56,8 +56,8 @@ impl Root {
     /// Whether `certificate` is such a CA, as opposed to one that the operator has added.
     pub fn has_generated(self, certificate: &[u8]) -> bool {
         x509_parser::parse_x509_certificate(certificate).is_ok_and(|(_, parsed)| {
-            let mut names = parsed.subject().iter_common_name().flat_map(|name| name.as_str());
-            names.any(|name| name.starts_with(&self.title()))
+            let mut names = parsed.subject().iter_common_name();
+            names.any(|name| name.as_str().is_ok_and(|name| name.starts_with(&self.title())))
         })
     }
 }

@@ -34,7 +34,7 @@ async fn both_cas_are_reported_a_year_ahead_and_renewed_certificates_never() {
     assert_eq!(expiring(&a), []);
 
     a.it().stop().await;
-    a.clock.advance(9 * pki::LIFETIME - DAY);
+    a.clock.advance((9 * 365 - 1) * DAY);
     a.restart().await;
     a.it().api_tls(API).unwrap();
     until("renewed certificates", || expiring(&a).is_empty()).await;
