@@ -74,6 +74,10 @@ reasons! {
     StoreUnavailable = "STORE_UNAVAILABLE", Error,
         "Forwarding goes on with the last revision; changes are refused on this host, and it does not vote.",
         "Do what the message says; it is tried again every few seconds, without a restart.";
+    /// A certificate or CA that this host uses has expired.
+    CertificateExpired = "CERTIFICATE_EXPIRED", Error,
+        "New connections that depend on it fail: those of remote clients, or those between members. A host that is cut off forwards by the last site it knew.",
+        "Do what the message says.";
     /// There is no leader, so nothing can be changed.
     NoLeader = "NO_LEADER", Error,
         "Forwarding goes on unless LEASE_LOST stands beside this; changes are refused until a majority of the voters reach each other.",
@@ -166,6 +170,10 @@ reasons! {
     MemberRefuses = "MEMBER_REFUSES", Warning,
         "That member forwards by an older revision, and later changes do not reach its ports.",
         "Change what the message names, or go back: `sluice rollback REVISION`. `sluice status` on that member says more.";
+    /// A certificate or CA that this host uses expires soon.
+    CertificateExpiring = "CERTIFICATE_EXPIRING", Warning,
+        "None until the date in the message; then connections that depend on it fail.",
+        "Do what the message says.";
     /// The node file asks for the API on a remote address, and it is not served there.
     ApiUnserved = "API_UNSERVED", Warning,
         "Remote clients cannot connect; the local socket works.",

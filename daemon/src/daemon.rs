@@ -164,6 +164,7 @@ fn follow(
     };
     let (told, first) = tokio::sync::oneshot::channel();
     tokio::spawn(agent.run(told));
+    tokio::spawn(crate::certificates::watch(cluster.clone(), Arc::clone(&engine.shared)));
     async { drop(first.await) }
 }
 

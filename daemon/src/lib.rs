@@ -17,6 +17,7 @@ pub mod agent;
 pub mod api;
 pub mod args;
 pub mod carrier;
+pub mod certificates;
 pub mod clock;
 pub mod condition;
 pub mod control;

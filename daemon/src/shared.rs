@@ -12,6 +12,7 @@ use bridge_model::replicated::{Waiting, WallTime};
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, Fid, MemberId, Name, Revision};
 use cluster::api::MemberRefusal;
+use cluster::security::expiry::Expiry;
 use fwd::counters::{CounterSlots, Snapshot};
 use fwd::{Learner, Released};
 use parking_lot::{Mutex, RwLock};
@@ -82,6 +83,8 @@ pub struct Observed {
     pub cluster: ClusterView,
     /// How long takeovers by this host took.
     pub convergence: Convergence,
+    /// Certificates of this host that have expired or soon will.
+    pub expiring: Vec<Expiry>,
     /// Why the API is not served to remote clients although the node file asks for it, if so.
     pub unserved: Option<String>,
     /// What this host has shut by itself, by the object concerned.

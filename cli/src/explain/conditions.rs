@@ -32,6 +32,11 @@ const CONDITIONS: &[(&str, &str, &str)] = &[
         "Do what the message says; it is tried again every few seconds.",
     ),
     (
+        "CERTIFICATE_EXPIRED",
+        "A certificate or CA that this host uses has expired.",
+        "Do what the message says.",
+    ),
+    (
         "NO_LEADER",
         "A majority of the voters cannot be reached: nothing can be changed. Forwarding goes on unless LEASE_LOST stands beside it.",
         "See `sluice cluster status`; start what is missing, or repair the network.",
@@ -155,6 +160,11 @@ const CONDITIONS: &[(&str, &str, &str)] = &[
         "MEMBER_REFUSES",
         "Another member cannot run a revision that the cluster has agreed on.",
         "Change what the message names, or go back: `sluice rollback REVISION`. `sluice status` on that member says more.",
+    ),
+    (
+        "CERTIFICATE_EXPIRING",
+        "A certificate or CA that this host uses expires soon.",
+        "Do what the message says.",
     ),
     (
         "API_UNSERVED",

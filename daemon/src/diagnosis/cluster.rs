@@ -4,6 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bridge_model::types::Name;
+use cluster::security::expiry::Expiry;
 
 use super::HOST;
 use crate::condition::{Condition, Reason};
@@ -22,7 +23,9 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     let view = &observed.cluster;
     let election = |age: &Duration| *age >= ELECTION;
     // Whoever cannot take part in the cluster knows nothing of a leader.
-    let leaderless = view.leaderless.filter(election).filter(|_| view.trouble.is_none());
+    let is_refused = observed.expiring.iter().any(Expiry::cuts_off);
+    let leaderless =
+        view.leaderless.filter(election).filter(|_| view.trouble.is_none() && !is_refused);
     if leaderless.is_some() {
         let condition = Condition::new(Reason::NoLeader, HOST, "the cluster has no leader");
         list.push(Condition { age: leaderless, ..condition });
@@ -60,7 +63,15 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
             format!("drained by {by} {} ago", ago(*age)),
         );
     }
-    for member in &view.silent {
+    for expiry in &observed.expiring {
+        let reason = if expiry.is_expired {
+            Reason::CertificateExpired
+        } else {
+            Reason::CertificateExpiring
+        };
+        add(reason, &format!("certificates/{}", expiry.usage.word()), expiry.message.clone());
+    }
+    for member in view.silent.iter().filter(|_| !is_refused) {
         let tunnel = if dead.contains(member) { ", and the tunnel to it is down" } else { "" };
         add(Reason::MemberSilent, &format!("members/{member}"), format!("it is not heard{tunnel}"));
     }
@@ -102,6 +113,7 @@ fn ago(age: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
+    use ::cluster::security::expiry::Usage;
     use bridge_model::replicated::Waiting;
     use bridge_model::topology::VlanSet;
     use bridge_model::types::Revision;
@@ -151,6 +163,8 @@ mod tests {
             }],
         };
         let refused = Some((Revision(7), "too many bridges".to_owned()));
+        let expiring =
+            vec![Expiry { usage: Usage::PeerCa, is_expired: false, message: String::new() }];
         let unserved = Some("no certificates".to_owned());
 
         let expected = [
@@ -160,6 +174,7 @@ mod tests {
             ("NO_FAILOVER", "gatewayBridges/gw"),
             ("VLANS_WAITING", "gatewayBridges/gw"),
             ("DRAINED", "hosts/gw-b"),
+            ("CERTIFICATE_EXPIRING", "certificates/peer-ca"),
             ("MEMBER_SILENT", "members/gw-b"),
             ("MEMBER_REFUSES", "members/gw-c"),
             ("API_UNSERVED", "host"),
@@ -167,7 +182,7 @@ mod tests {
         ];
         let expected = expected.map(|(reason, object)| (reason, object.to_owned()));
         assert_eq!(
-            reasons(&Observed { refused, cluster, unserved, ..Observed::default() }),
+            reasons(&Observed { refused, cluster, expiring, unserved, ..Observed::default() }),
             expected
         );
     }
@@ -182,6 +197,22 @@ mod tests {
         observed.cluster.lost_guards = ["gw-b", "w-1"].map(|name| name.parse().unwrap()).into();
         assert_eq!(reasons(&observed), [("LEASE_LOST", "host".to_owned())]);
         assert!(lease_lost(&observed.cluster).contains("(gw-b, w-1)"));
+    }
+
+    #[test]
+    fn a_member_with_an_expired_certificate_does_not_blame_the_network() {
+        let expired = Expiry { usage: Usage::Member, is_expired: true, message: String::new() };
+        let cluster = ClusterView {
+            leaderless: Some(Duration::from_secs(60)),
+            silent: vec!["gw-b".parse().unwrap()],
+            ..ClusterView::default()
+        };
+
+        let expected = [("CERTIFICATE_EXPIRED", "certificates/member".to_owned())];
+        assert_eq!(
+            reasons(&Observed { cluster, expiring: vec![expired], ..Observed::default() }),
+            expected
+        );
     }
 
     #[test]
