@@ -114,7 +114,7 @@ pub(super) fn name(errors: &mut Errors, node: &Node) -> Option<Name> {
     };
     let help = match error.suggestion() {
         Some(name) => format!("write {name}; `description` can hold the original name"),
-        None => "use letters, digits, '-', '_' and '.'".to_owned(),
+        None => "use ASCII letters, digits, '-', '_' and '.'".to_owned(),
     };
     refuse(errors, node, error, &help)
 }

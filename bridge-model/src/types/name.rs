@@ -30,7 +30,8 @@ pub struct InvalidName {
 impl InvalidName {
     /// The name that the text becomes with dashes for its other punctuation: `Ethernet1-1` for `Ethernet1/1`.
     pub fn suggestion(&self) -> Option<Name> {
-        if self.text.len() > Name::MAX_LEN || !self.text.is_ascii() {
+        let is_printable = self.text.bytes().all(|byte| matches!(byte, b' '..=b'~'));
+        if self.text.len() > Name::MAX_LEN || !is_printable {
             return None;
         }
         let words =

@@ -8,7 +8,8 @@ use std::rc::Rc;
 use base64::Engine as _;
 use granit_parser::{Event, ScalarStyle, Tag};
 
-use super::{Node, Place, Value, syntax};
+use super::syntax::{self, Stray};
+use super::{Node, Place, Value};
 use crate::site::error::SiteError;
 use crate::text::Shortened;
 
@@ -103,16 +104,22 @@ impl Builder {
         self.count(&place, values)?;
         let is_tagged = |name: &str| tag.is_some_and(|tag| is_standard_tag(tag, name));
         let is_plain = style == ScalarStyle::Plain && !is_tagged("str");
-        let mapping = self.mapping_without_key();
-        let is_key = mapping.is_some();
-        if let Some(mapping) = mapping {
-            if text == "<<" && (is_plain || is_tagged("merge")) {
-                mapping.key = Some(Key::Merge);
-                return Ok(());
-            }
-            if is_plain && syntax::opens_comment(&text) {
-                return Err(syntax::foreign_comment(&place));
-            }
+        let mapping = self.innermost_mapping();
+        let is_key = mapping.as_ref().is_some_and(|mapping| mapping.key.is_none());
+        // The value of a key may be free text.
+        if is_plain
+            && (is_key || mapping.is_none())
+            && let Some(stray) = Stray::in_plain(&text)
+        {
+            return Err(stray.error(&place));
+        }
+        if let Some(mapping) = mapping
+            && is_key
+            && text == "<<"
+            && (is_plain || is_tagged("merge"))
+        {
+            mapping.key = Some(Key::Merge);
+            return Ok(());
         }
         let size = Size { values, bytes: text.len(), depth: 0 };
         let is_null = is_plain && matches!(text.as_str(), "" | "~" | "null" | "Null" | "NULL");
@@ -126,10 +133,10 @@ impl Builder {
         self.finish(Node { place, value }, size, anchor)
     }
 
-    fn mapping_without_key(&mut self) -> Option<&mut Mapping> {
+    fn innermost_mapping(&mut self) -> Option<&mut Mapping> {
         match &mut self.open.last_mut()?.content {
-            Content::Map(mapping) if mapping.key.is_none() => Some(mapping),
-            _ => None,
+            Content::Map(mapping) => Some(mapping),
+            Content::List(_) => None,
         }
     }
 

@@ -12,8 +12,8 @@ pub(super) fn error(place: &Place, message: String, help: &str) -> Box<SiteError
 /// The error for what the parser could not read.
 pub(super) fn explain(text: &str, failure: &ScanError) -> Box<SiteError> {
     let place = Place::of(text, &Span::empty(*failure.marker()));
-    if let Some(comment) = find_foreign_comment(text, place.line) {
-        return foreign_comment(&comment);
+    if let Some(stray) = find_stray(text, place.line) {
+        return stray;
     }
     let help = match failure.kind() {
         ErrorKind::RecursionLimitExceeded => return builder::too_deep(&place),
@@ -30,46 +30,80 @@ pub(super) fn explain(text: &str, failure: &ScanError) -> Box<SiteError> {
     error(&place, failure.info(), help)
 }
 
-/// Whether `text` begins like a comment of JavaScript.
-pub(super) fn opens_comment(text: &str) -> bool {
-    text.starts_with("//") || text.starts_with("/*")
+/// What people paste into a file and YAML takes for text, so that it fails only further on, or not at all.
+#[derive(Clone, Copy)]
+pub(super) enum Stray {
+    Comment,
+    CodeFence,
+    NoBreakSpace,
 }
 
-pub(super) fn foreign_comment(place: &Place) -> Box<SiteError> {
-    let message = "JSON and YAML have no comments with // or /*".to_owned();
-    error(place, message, "remove the comment, or begin it with #")
+impl Stray {
+    /// The one that `text` begins with.
+    fn opening(text: &str) -> Option<Self> {
+        let openings = [
+            ("//", Self::Comment),
+            ("/*", Self::Comment),
+            ("```", Self::CodeFence),
+            ("\u{a0}", Self::NoBreakSpace),
+        ];
+        openings.into_iter().find(|(opening, _)| text.starts_with(opening)).map(|(_, stray)| stray)
+    }
+
+    /// The one in a key or list item without quotes.
+    pub(super) fn in_plain(text: &str) -> Option<Self> {
+        Self::opening(text).or_else(|| text.contains('\u{a0}').then_some(Self::NoBreakSpace))
+    }
+
+    pub(super) fn error(self, place: &Place) -> Box<SiteError> {
+        let (message, help) = match self {
+            Self::Comment => (
+                "JSON and YAML have no comments with // or /*",
+                "remove the comment, or begin it with #",
+            ),
+            Self::CodeFence => ("this is a code fence of Markdown", "remove the lines with ```"),
+            Self::NoBreakSpace => (
+                "this is a no-break space (U+00A0), which YAML does not take for a space",
+                "replace each with an ordinary space; they come from web pages and word processors",
+            ),
+        };
+        error(place, message.to_owned(), help)
+    }
 }
 
-/// The first such comment up to line `last`. YAML takes it for text, and fails only further on.
-fn find_foreign_comment(text: &str, last: usize) -> Option<Place> {
+/// The error for the first stray up to line `last`.
+fn find_stray(text: &str, last: usize) -> Option<Box<SiteError>> {
     let mut offset = 0;
     for (line, number) in text.split_inclusive('\n').zip(1..=last) {
-        if let Some(at) = comment_in(line) {
+        if let Some((at, stray)) = stray_in(line) {
             let column = line[..at].chars().count() + 1;
-            return Some(Place {
-                line: number,
-                column,
-                span: offset + at..offset + line.trim_end().len(),
-            });
+            let span = offset + at..offset + line.trim_end().len().max(at);
+            return Some(stray.error(&Place { line: number, column, span }));
         }
         offset += line.len();
     }
     None
 }
 
-/// Where a comment begins in a line: outside quotes, and after nothing or after a value of JSON.
-fn comment_in(line: &str) -> Option<usize> {
-    let (mut quote, mut may_begin) = (None, true);
+/// The first stray of a line outside quotes and YAML's comments, with its offset. In the middle of a plain
+/// value, as in a URL, slashes and backticks are text.
+fn stray_in(line: &str) -> Option<(usize, Stray)> {
+    let (mut quote, mut is_between_values) = (None, true);
     let mut chars = line.char_indices();
     while let Some((at, c)) = chars.next() {
         match (quote, c) {
             (Some('"'), '\\') => _ = chars.next(),
             (Some(open), _) => quote = Some(open).filter(|open| *open != c),
-            (None, '"' | '\'') => (quote, may_begin) = (Some(c), true),
+            (None, '"' | '\'') => (quote, is_between_values) = (Some(c), true),
             (None, '#') => return None,
-            (None, '/') if may_begin && opens_comment(&line[at..]) => return Some(at),
+            (None, '\u{a0}') => return Some((at, Stray::NoBreakSpace)),
             (None, _) if c.is_whitespace() => {}
-            (None, _) => may_begin = matches!(c, ',' | '[' | ']' | '{' | '}' | '0'..='9'),
+            (None, _) => {
+                if let Some(stray) = Stray::opening(&line[at..]).filter(|_| is_between_values) {
+                    return Some((at, stray));
+                }
+                is_between_values = matches!(c, ',' | '[' | ']' | '{' | '}' | '0'..='9');
+            }
         }
     }
     None

@@ -62,6 +62,11 @@ fn what_is_ambiguous_or_wrong_is_refused_with_its_cause() {
         ("bridges: [{name: Ethernet1/1}]".to_owned(), "write Ethernet1-1;"),
         ("bridges:\n\t- name: a".to_owned(), "indent with spaces"),
         ("bridges: [{name: {{ name }}}]".to_owned(), "render it first"),
+        ("```yaml\nbridges: []\n```\n".to_owned(), "code fence of Markdown"),
+        ("bridges:\n- name:\u{a0}a\n  vni: 1".to_owned(), "no-break space"),
+        ("bridges:\n- name:\u{a0}a".to_owned(), "no-break space"),
+        ("bridges:\n- name: a\n\u{a0}\u{a0}vni: 1".to_owned(), "no-break space"),
+        ("bridges: [{name: grün}]".to_owned(), "ASCII letters"),
         ("bridges: &a [*a]".to_owned(), "inside the value that it stands for"),
         ("bridges: [{name: a}]\n\0\0\0".to_owned(), "\\u{0}"),
     ];
