@@ -1,7 +1,7 @@
 //! What is tried with octets that nobody vouches for. Each function is a fuzz target: it takes any
 //! input, and panics where something that always has to hold does not.
 //!
-//! `./scripts/soak fuzz` runs them under libFuzzer, beginning with the inputs in `corpus/`; the tests
+//! `./scripts/fuzz` runs them under libFuzzer, beginning with the inputs in `corpus/`; the tests
 //! of this crate run every one of those inputs once.
 
 #![expect(
@@ -10,22 +10,35 @@
     reason = "a panic is how a fuzz target says that something does not hold"
 )]
 
+mod files;
+mod members;
 mod pipeline;
 mod protocols;
+mod rest;
 mod scene;
+mod sealed;
 mod wire;
 
+pub use files::{node, site};
+pub use members::members;
 pub use pipeline::pipeline;
 pub use protocols::protocols;
+pub use rest::Rest;
+pub use sealed::sealed;
 pub use wire::wire;
 
-/// A site file is refused or read; what was read is written and read again to the same.
-pub fn site(input: &[u8]) {
-    let Ok(text) = std::str::from_utf8(input) else { return };
-    if let Ok(topology) = bridge_model::site::parse("fuzz.yaml", text) {
-        let written = bridge_model::site::to_yaml(&topology);
-        let again = bridge_model::site::parse("written.yaml", &written);
-        assert_eq!(again.ok(), Some(topology), "{written}");
+/// Whether an input got through its parser. Tests use it to see that the seeds still do.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Outcome {
+    /// It was read, and its properties were checked.
+    Read,
+    /// It was refused.
+    Refused,
+}
+
+impl From<bool> for Outcome {
+    fn from(is_read: bool) -> Self {
+        if is_read { Self::Read } else { Self::Refused }
     }
 }
 

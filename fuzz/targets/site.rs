@@ -1,4 +1,6 @@
 //! See [`fuzz::site`].
 #![no_main]
 
-libfuzzer_sys::fuzz_target!(|input: &[u8]| fuzz::site(input));
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    fuzz::site(input);
+});

@@ -160,7 +160,7 @@ impl Speaker {
     /// Returns whether there was an answer.
     async fn say(&self, macs: Option<cluster::Macs>) -> bool {
         let carries = macs.is_some();
-        let report = Some(to_wire(self.shared.own_report()));
+        let report = Some(cluster::Report::from(self.shared.own_report()));
         let request = cluster::PeerRequest {
             cluster_id: self.me.cluster.0.to_vec().into(),
             from: self.me.node.0,
@@ -198,7 +198,7 @@ impl Speaker {
             self.shared.registry(|registry| registry.acknowledged(self.to.node, receipt));
         }
         if let Some(report) = answer.report {
-            self.shared.hear(self.to.node, from_wire(report));
+            self.shared.hear(self.to.node, Report::from(report));
         }
         true
     }
@@ -211,7 +211,7 @@ pub(super) fn receive(
     gossip: cluster::GossipRequest,
 ) -> cluster::GossipResponse {
     if let Some(report) = gossip.report {
-        shared.hear(from, from_wire(report));
+        shared.hear(from, Report::from(report));
     }
     let mut receipt = Receipt::default();
     if let Some(macs) = &gossip.macs {
@@ -224,27 +224,29 @@ pub(super) fn receive(
         shared.mac_effects.send_modify(|count| *count += 1);
     }
     cluster::GossipResponse {
-        report: Some(to_wire(shared.own_report())),
+        report: Some(cluster::Report::from(shared.own_report())),
         incarnation: receipt.incarnation,
         upto: receipt.upto,
         resync: receipt.resync,
     }
 }
 
-fn to_wire(report: Report) -> cluster::Report {
-    let (refused, refusal) = report.refused.unwrap_or_default();
-    cluster::Report {
-        version: report.version,
-        log_version: report.log_version.get(),
-        programmed: report.programmed.0,
-        refused: refused.0,
-        refusal,
-        applied: report.applied,
-        epoch: report.failed.0.0,
-        fallen: report.failed.1.members.iter().map(|member| member.0).collect(),
-        lost_trunks: report.failed.1.trunks.iter().map(lost_to_wire).collect(),
-        forwarded_vlans: report.forwarded,
-        takeovers: report.takeovers,
+impl From<Report> for cluster::Report {
+    fn from(report: Report) -> Self {
+        let (refused, refusal) = report.refused.unwrap_or_default();
+        Self {
+            version: report.version,
+            log_version: report.log_version.get(),
+            programmed: report.programmed.0,
+            refused: refused.0,
+            refusal,
+            applied: report.applied,
+            epoch: report.failed.0.0,
+            fallen: report.failed.1.members.iter().map(|member| member.0).collect(),
+            lost_trunks: report.failed.1.trunks.iter().map(lost_to_wire).collect(),
+            forwarded_vlans: report.forwarded,
+            takeovers: report.takeovers,
+        }
     }
 }
 
@@ -252,23 +254,25 @@ fn lost_to_wire((member, segment): &(NodeId, u16)) -> cluster::LostTrunk {
     cluster::LostTrunk { member: member.0, segment: (*segment).into() }
 }
 
-fn from_wire(report: cluster::Report) -> Report {
-    let refused = (report.refused != 0).then_some((Revision(report.refused), report.refusal));
-    let place =
-        |lost: &cluster::LostTrunk| Some((NodeId(lost.member), lost.segment.try_into().ok()?));
-    let failed = Failed {
-        members: report.fallen.into_iter().map(NodeId).collect(),
-        trunks: report.lost_trunks.iter().filter_map(place).collect(),
-    };
-    Report {
-        version: report.version,
-        log_version: LogVersion::from_wire(report.log_version),
-        programmed: Revision(report.programmed),
-        refused,
-        applied: report.applied,
-        failed: (Epoch(report.epoch), failed),
-        forwarded: report.forwarded_vlans,
-        takeovers: report.takeovers,
+impl From<cluster::Report> for Report {
+    fn from(report: cluster::Report) -> Self {
+        let refused = (report.refused != 0).then_some((Revision(report.refused), report.refusal));
+        let place =
+            |lost: &cluster::LostTrunk| Some((NodeId(lost.member), lost.segment.try_into().ok()?));
+        let failed = Failed {
+            members: report.fallen.into_iter().map(NodeId).collect(),
+            trunks: report.lost_trunks.iter().filter_map(place).collect(),
+        };
+        Self {
+            version: report.version,
+            log_version: LogVersion::from_wire(report.log_version),
+            programmed: Revision(report.programmed),
+            refused,
+            applied: report.applied,
+            failed: (Epoch(report.epoch), failed),
+            forwarded: report.forwarded_vlans,
+            takeovers: report.takeovers,
+        }
     }
 }
 
@@ -295,7 +299,7 @@ mod tests {
             takeovers: vec![proto::v1::Takeover { from: "gw-b".into(), ..Default::default() }],
         };
 
-        assert_eq!(from_wire(to_wire(report.clone())), report);
-        assert_eq!(from_wire(to_wire(Report::default())), Report::default());
+        assert_eq!(Report::from(cluster::Report::from(report.clone())), report);
+        assert_eq!(Report::from(cluster::Report::from(Report::default())), Report::default());
     }
 }

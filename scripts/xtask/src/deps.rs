@@ -28,8 +28,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
     ("cli", &["bridge-model", "proto"]),
     ("daemon", &EVERYTHING),
     ("perf", &["bridge-model", "fwd", "loadgen"]),
-    // Sees what a packet meets and nothing else, so that it runs without DPDK.
-    ("fuzz", &["bridge-model", "fwd"]),
+    // Every crate with a parser. It links DPDK for the node file, and never starts it.
+    ("fuzz", &["bridge-model", "cluster", "fwd", "loadgen", "pmd-config", "proto"]),
     ("xtask", &[]),
 ];
 

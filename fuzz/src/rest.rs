@@ -1,0 +1,180 @@
+//! REST: methods, paths, queries and bodies, sent to the real server of a real one-member cluster.
+//!
+//! Its host refuses every change after the cluster has drafted it, so each input meets the same site.
+
+use std::error::Error;
+use std::fmt::Write as _;
+use std::io::{self, BufRead as _, BufReader, Read as _, Write as _};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::PathBuf;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bridge_model::replicated::{MemberRole, WallTime};
+use bridge_model::site;
+use bridge_model::topology::Topology;
+use bridge_model::types::{Name, Revision};
+use cluster::api::{Api, ApiServer, Listener, LocalHost};
+use cluster::host::{Cluster, Options};
+use cluster::node::Timing;
+use proto::failure::Failure;
+use proto::v1::{self, ErrorReason};
+use tempfile::TempDir;
+use tokio::runtime::Runtime;
+use tonic::service::Routes;
+
+use crate::Outcome;
+use crate::files::assert_exportable;
+
+const METHODS: [&str; 5] = ["GET", "POST", "PATCH", "DELETE", "PUT"];
+const REFUSAL: &str = "the fuzz target changes nothing";
+/// The most bytes of an error, which has to fit the headers of gRPC as well.
+const ERROR_BYTES_MAX: usize = 32 << 10;
+
+/// A server on a socket in a temporary folder.
+#[derive(Debug)]
+pub struct Rest {
+    socket: PathBuf,
+    cluster: Cluster,
+    _server: ApiServer,
+    runtime: Runtime,
+    _folder: TempDir,
+}
+
+impl Rest {
+    /// Starts the server.
+    pub fn start() -> Self {
+        Self::try_start().unwrap_or_else(|error| panic!("the server does not start: {error}"))
+    }
+
+    fn try_start() -> Result<Self, Box<dyn Error>> {
+        let folder = tempfile::tempdir()?;
+        let socket = folder.path().join("api.sock");
+        let options = Options {
+            name: "h".parse()?,
+            role: MemberRole::Gateway,
+            version: "fuzz".to_owned(),
+            directory: folder.path().join("cluster"),
+            listen: None,
+            advertise: None,
+            first_site: Arc::new(site::parse("site.yaml", include_str!("site.yaml"))?),
+            wall: Arc::new(|| WallTime(1_000_000)),
+            seed: 1,
+            timing: Timing { patience: Duration::from_secs(120), ..Timing::default() },
+        };
+        let runtime =
+            tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
+        let (cluster, server) = runtime.block_on(async {
+            let cluster = Cluster::start(options).await?;
+            cluster.follow().wait_for(|state| !state.topology.bridges.is_empty()).await?;
+            let backend = Arc::new(cluster.clone());
+            let api =
+                Api::new(backend, Arc::new(RefusingHost), None, |_| Routes::default(), &[]).await?;
+            let server = api.serve(Listener::Local(UnixListener::bind(&socket)?))?;
+            Ok::<_, Box<dyn Error>>((cluster, server))
+        })?;
+        Ok(Self { socket, cluster, _server: server, runtime, _folder: folder })
+    }
+
+    /// Sends `METHOD target`, an optional header and a body, each after a line feed. There is an answer, it
+    /// is no internal error, and an error is bounded JSON.
+    pub fn request(&self, input: &[u8]) -> Outcome {
+        let Some(request) = http(input) else { return Outcome::Refused };
+        let (status, body) =
+            self.exchange(&request).unwrap_or_else(|error| panic!("no answer: {error}"));
+        assert_ne!(status, 500, "{body}");
+        assert!(body.len() <= ERROR_BYTES_MAX, "an error of {} bytes", body.len());
+        // The HTTP library refuses some requests itself, without a body.
+        assert!(body.is_empty() || body.starts_with("{\"error\""), "{status}: {body}");
+        Outcome::from(status < 400 || body.contains(REFUSAL))
+    }
+
+    /// The status, and the body of an error. That of a success is not awaited: a watch has no end.
+    fn exchange(&self, request: &[u8]) -> io::Result<(u16, String)> {
+        let mut stream = UnixStream::connect(&self.socket)?;
+        stream.write_all(request)?;
+        let mut answer = BufReader::new(stream);
+        let mut line = String::new();
+        answer.read_line(&mut line)?;
+        let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
+        let status = status.ok_or_else(|| io::Error::other(format!("status line {line:?}")))?;
+        let mut rest = String::new();
+        if status >= 400 {
+            // A server that closes with a body unread resets the connection after its answer.
+            _ = answer.read_to_string(&mut rest);
+        }
+        Ok((status, rest.split_once("\r\n\r\n").unwrap_or_default().1.to_owned()))
+    }
+}
+
+impl Drop for Rest {
+    fn drop(&mut self) {
+        self.runtime.block_on(self.cluster.stop());
+    }
+}
+
+/// The input as a well-formed request, so that the fuzzer's time goes into our code and not the library's.
+fn http(input: &[u8]) -> Option<Vec<u8>> {
+    let mut lines = input.splitn(3, |byte| *byte == b'\n');
+    let first = lines.next()?;
+    let (header, body) = (lines.next().unwrap_or_default(), lines.next().unwrap_or_default());
+    let (method, target) = METHODS
+        .iter()
+        .find_map(|method| Some((method, first.strip_prefix(format!("{method} /").as_bytes())?)))?;
+    let mut head = format!("{method} /");
+    for &byte in target {
+        if byte.is_ascii_graphic() {
+            head.push(byte.into());
+        } else {
+            _ = write!(head, "%{byte:02x}");
+        }
+    }
+    _ = write!(
+        head,
+        " HTTP/1.1\r\nhost: fuzz\r\nconnection: close\r\ncontent-length: {}\r\n",
+        body.len()
+    );
+    let header = String::from_utf8_lossy(header);
+    let is_ours =
+        ["content-type:", "accept:", "if-match:"].iter().any(|name| header.starts_with(name));
+    if is_ours && !header.contains(char::is_control) && !header.contains("grpc") {
+        _ = write!(head, "{header}\r\n");
+    }
+    Some([head.as_bytes(), b"\r\n", body].concat())
+}
+
+#[derive(Debug)]
+struct RefusingHost;
+
+#[tonic::async_trait]
+impl LocalHost for RefusingHost {
+    /// Whatever site a request makes must survive as a site file.
+    async fn check(&self, site: Arc<Topology>, _: bool) -> Result<Vec<String>, Failure> {
+        if site.check().is_ok() {
+            assert_exportable(&site);
+        }
+        Err(Failure::new(ErrorReason::LimitExceeded, REFUSAL))
+    }
+
+    fn offer_text(&self, _: &Topology, _: String) {}
+
+    async fn programmed(&self, _: Revision, _: Duration) -> bool {
+        true
+    }
+
+    async fn site_file(&self) -> Result<(Topology, String), Failure> {
+        Err(Failure::new(ErrorReason::SiteFileMissing, REFUSAL))
+    }
+
+    fn applied(&self) -> Revision {
+        Revision::default()
+    }
+
+    fn conditions(&self) -> Vec<v1::Condition> {
+        Vec::new()
+    }
+
+    fn effective_mtu(&self, _: &Name) -> Option<u32> {
+        None
+    }
+}

@@ -1,0 +1,101 @@
+//! What is signed or has a checksum: heartbeats, loop probes, switchover messages, tokens, certificates.
+//!
+//! A fuzzer cannot guess a MAC, so the input is sealed here with the right key, as a member would.
+
+use base64::Engine as _;
+use base64::engine::general_purpose::URL_SAFE_NO_PAD;
+use bridge_model::fuse::Probe;
+use bridge_model::handover;
+use bridge_model::right::{Pulse, PulseKey};
+use bridge_model::types::{MacAddr, Tpid};
+use bridge_model::wire::ethernet::{self, Header};
+use bridge_model::wire::reserved::{PROBE, PROBE_ETHER_TYPE};
+use cluster::security::identity::{self, ClientIdentity, MemberIdentity};
+use cluster::security::token::{ApiToken, JOIN_PREFIX, JoinToken};
+use hmac::{Hmac, Mac as _};
+use sha2::{Digest as _, Sha256};
+
+use crate::Outcome;
+
+const SECRET: [u8; 32] = [7; 32];
+const TAG_BYTES: usize = 16;
+const TOKEN_CHECKSUM_BYTES: usize = 4;
+const SOURCE: MacAddr = MacAddr::new([2, 0, 0, 0, 0, 1]);
+
+/// Every reader gets the input; what one reads is written and read again to the same.
+pub fn sealed(input: &[u8]) -> Outcome {
+    let key = PulseKey::new(SECRET);
+    let sealed = seal(input);
+    assert!(Pulse::open(input, &PulseKey::new([8; 32])).is_err(), "read without the key");
+    let text = String::from_utf8_lossy(input);
+    let read = [
+        heartbeat(&sealed, &key),
+        probe(&sealed, &key),
+        switchover(&sealed, &key),
+        join_token(&with_checksum(input)),
+        join_token(&text),
+        api_token(&text),
+        identity_uri(&text),
+        certificate(input),
+    ];
+    Outcome::from(read.iter().any(Option::is_some))
+}
+
+fn seal(body: &[u8]) -> Vec<u8> {
+    let Ok(hmac) = Hmac::<Sha256>::new_from_slice(&SECRET) else { panic!("HMAC takes any key") };
+    [body, &hmac.chain_update(body).finalize().into_bytes()[..TAG_BYTES]].concat()
+}
+
+fn with_checksum(content: &[u8]) -> String {
+    let bytes = [content, &Sha256::digest(content)[..TOKEN_CHECKSUM_BYTES]].concat();
+    format!("{JOIN_PREFIX}{}", URL_SAFE_NO_PAD.encode(bytes))
+}
+
+fn heartbeat(sealed: &[u8], key: &PulseKey) -> Option<()> {
+    let heartbeat = Pulse::open(sealed, key).ok()?;
+    assert_eq!(Pulse::open(&heartbeat.seal(key), key), Ok(heartbeat));
+    Some(())
+}
+
+fn probe(sealed: &[u8], key: &PulseKey) -> Option<()> {
+    let open = |frame: &[u8]| Probe::open(frame, &Header::parse(frame).ok()?, key).ok();
+    let probe = open(&ethernet::build(PROBE, SOURCE, &[], PROBE_ETHER_TYPE, sealed))?;
+    assert_eq!(open(&probe.frame(key, SOURCE, Tpid::CTag)), Some(probe));
+    Some(())
+}
+
+fn switchover(sealed: &[u8], key: &PulseKey) -> Option<()> {
+    let mut frames = handover::open(sealed, key)?;
+    frames.truncate(handover::MAX_FRAMES);
+    assert_eq!(handover::open(&handover::seal(&frames, key), key), Some(frames));
+    Some(())
+}
+
+fn join_token(text: &str) -> Option<()> {
+    let token = JoinToken::from_text(text).ok()?;
+    assert_eq!(JoinToken::from_text(&token.text()).ok(), Some(token));
+    Some(())
+}
+
+fn api_token(text: &str) -> Option<()> {
+    let token = ApiToken::from_text(text).ok()?;
+    assert_eq!(ApiToken::from_text(&token.text()).ok(), Some(token));
+    Some(())
+}
+
+/// An identity has one spelling only.
+fn identity_uri(uri: &str) -> Option<()> {
+    let member = MemberIdentity::from_uri(uri).map(|member| member.to_string());
+    let written =
+        member.or_else(|_| ClientIdentity::from_uri(uri).map(|client| client.to_string()));
+    assert_eq!(written.ok()?, uri);
+    Some(())
+}
+
+/// No certificate is both a member's and a client's.
+fn certificate(der: &[u8]) -> Option<()> {
+    let is_member = MemberIdentity::from_certificate(der).is_ok();
+    let is_client = ClientIdentity::from_certificate(der).is_ok();
+    assert!(!(is_member && is_client));
+    identity::validity(der).ok().map(drop)
+}

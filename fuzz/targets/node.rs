@@ -1,0 +1,6 @@
+//! See [`fuzz::node`].
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    fuzz::node(input);
+});
