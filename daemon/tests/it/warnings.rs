@@ -98,6 +98,12 @@ fn a_member_that_refuses_a_revision_shows_on_the_others_until_the_site_is_repair
     let says_so =
         |notes: &[String]| notes.iter().any(|n| n.starts_with("gw-b cannot run revision"));
     wait_for("the refusal in status", || at_a.conditions().contains(&refuses).then_some(()));
+    for client in [&at_a, &at_b] {
+        wait_for("the refusal in the cluster's status", || {
+            let cluster = client.members();
+            (says_so(&cluster.notes) && cluster.health() != v1::cluster::Health::Ok).then_some(())
+        });
+    }
     wait_for("the refusal in the answer to another change", || {
         says_so(&apply(&at_a, "bridges: [{name: unrelated}]").ok()?.notes).then_some(())
     });

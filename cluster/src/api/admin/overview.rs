@@ -10,7 +10,7 @@ use proto::replicated::member_role_number;
 use proto::v1;
 use proto::v1::cluster::Health;
 
-use super::super::{Backend, wire};
+use super::super::{Backend, MemberRefusal, wire};
 use super::redundancy;
 use crate::host::{Heard, SILENCE, stranded};
 use crate::node::NodeStatus;
@@ -193,6 +193,14 @@ impl View<'_> {
                 if waiting.hosts.is_empty() { "" } else { doubt }
             )
         }));
+        let own = self.backend.own_report().refused.map(|(revision, why)| MemberRefusal {
+            member: self.backend.options().name.clone(),
+            revision,
+            why,
+        });
+        let refusals: Vec<_> =
+            own.into_iter().chain(MemberRefusal::of_others(self.state, self.reports)).collect();
+        notes.extend(refusals.iter().map(ToString::to_string));
         let behind = |member: &&v1::ClusterMember| {
             member.reachable
                 && member.matched_index.is_some_and(|has| has + BEHIND < self.status.last_index)
@@ -209,6 +217,7 @@ impl View<'_> {
             notes.push(note);
         }
         let degraded = !waiting.is_empty()
+            || !refusals.is_empty()
             || members.iter().any(|member| !member.reachable)
             || members.iter().any(|member| behind(&member));
         let health = match (is_stuck, degraded) {
