@@ -59,8 +59,10 @@ impl fmt::Display for Difference {
     }
 }
 
-fn text(value: &Value) -> String {
-    match value {
+fn text(field: &Field) -> String {
+    match &field.value {
+        // No list allows every linked VLAN; `none` would say the opposite.
+        Value::Absent if field.key == "allowed" => "linked".to_owned(),
         Value::Absent => "none".to_owned(),
         Value::Text(text) => text.clone(),
         other => other.to_string(),
@@ -72,7 +74,7 @@ fn properties(fields: &[Field]) -> impl Iterator<Item = (String, String)> + '_ {
     fields
         .iter()
         .filter(|field| !field.identity && !field.is_default)
-        .map(|field| (field.key.to_owned(), text(&field.value)))
+        .map(|field| (field.key.to_owned(), text(field)))
 }
 
 impl Topology {
@@ -92,9 +94,7 @@ impl Topology {
                         .iter()
                         .zip(&fields)
                         .filter(|(before, after)| before.value != after.value)
-                        .map(|(before, after)| {
-                            (before.key.to_owned(), text(&before.value), text(&after.value))
-                        })
+                        .map(|(before, after)| (before.key.to_owned(), text(before), text(after)))
                         .collect();
                     if !changed.is_empty() {
                         differences.push(Difference {

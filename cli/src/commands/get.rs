@@ -6,7 +6,7 @@ use proto::v1::condition::Severity;
 use proto::v1::resource::Spec;
 use proto::v1::{
     AdminState, BfdTimers, GetResourceRequest, Host, ListResourcesRequest, ListResourcesResponse,
-    MacLimit, Resource, TunnelZone, host, mac_limit, tunnel_zone,
+    MacLimit, Resource, ResourceStatus, Trunk, TunnelZone, host, mac_limit, tunnel_zone,
 };
 
 use crate::args::{Get, Target};
@@ -14,7 +14,7 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::kind::{self, Kind};
-use crate::output::{Output, Report, Table, span, vid_ranges, word, yes};
+use crate::output::{Output, Report, Table, exact_span, vid_ranges, word, yes};
 
 /// Shows one object, or all of a kind.
 pub(super) async fn run<W: Write>(
@@ -105,7 +105,7 @@ fn headings(kind: Kind) -> &'static [&'static str] {
     }
 }
 
-/// The objects in columns; the last one says whether the workers run them.
+/// The objects in columns, and whether the workers run them.
 fn table(kind: Kind, resources: &[Resource]) -> Table {
     let mut all = headings(kind).to_vec();
     all.extend(["PROGRAMMED", "CONDITION"]);
@@ -116,7 +116,7 @@ fn table(kind: Kind, resources: &[Resource]) -> Table {
         let mtu = status.and_then(|status| status.effective_mtu);
         cells.extend(resource.spec.as_ref().map(|spec| cells_of(spec, mtu)).unwrap_or_default());
         cells.resize(headings(kind).len(), String::new());
-        cells.push(status.map_or("", |status| yes(status.programmed)).to_owned());
+        cells.push(status.map(programmed).unwrap_or_default());
         let worst = status.and_then(|status| status.conditions.first());
         cells.push(worst.map_or_else(String::new, |worst| match worst.severity() {
             Severity::Info | Severity::Unspecified => worst.reason.clone(),
@@ -125,6 +125,14 @@ fn table(kind: Kind, resources: &[Resource]) -> Table {
         table.row(cells);
     }
     table
+}
+
+/// Whether this host runs the object, unless another one refuses the revision that has it.
+fn programmed(status: &ResourceStatus) -> String {
+    match status.hosts.iter().find(|host| !host.programmed && !host.refusal.is_empty()) {
+        Some(refusing) if status.programmed => format!("not on {}", refusing.host),
+        _ => yes(status.programmed).to_owned(),
+    }
 }
 
 /// A resource name without its collection.
@@ -139,7 +147,7 @@ fn cells_of(spec: &Spec, effective_mtu: Option<u32>) -> Vec<String> {
         Spec::Bridge(bridge) => vec![
             vid(bridge.vni),
             vid(effective_mtu),
-            span(bridge.ageing.as_ref()),
+            exact_span(bridge.ageing.as_ref()),
             limit(bridge.mac_limit.as_ref()),
             yes(bridge.transparent).to_owned(),
             yes(bridge.neighbor_suppression).to_owned(),
@@ -157,23 +165,7 @@ fn cells_of(spec: &Spec, effective_mtu: Option<u32>) -> Vec<String> {
                 .join(","),
             admin(gateway.admin()),
         ],
-        Spec::Trunk(trunk) => {
-            let carrier =
-                if trunk.lag.is_empty() { trunk.interface.clone() } else { trunk.lag.clone() };
-            let allowed = match vid_ranges(&trunk.allowed) {
-                all if all.is_empty() => "linked".to_owned(),
-                list => list,
-            };
-            vec![
-                trunk.gateway_bridge.clone(),
-                trunk.host.clone(),
-                carrier,
-                allowed,
-                vid(trunk.native_vid),
-                format!("{:#06x}", trunk.tpid),
-                admin(trunk.admin()),
-            ]
-        }
+        Spec::Trunk(trunk) => trunk_cells(trunk),
         Spec::VlanLink(link) => vec![
             link.gateway_bridge.clone(),
             link.vid.to_string(),
@@ -209,9 +201,30 @@ fn cells_of(spec: &Spec, effective_mtu: Option<u32>) -> Vec<String> {
             bfd(tunnel.bfd.as_ref()),
         ],
         Spec::Failover(timers) => {
-            vec![span(timers.heartbeat_interval.as_ref()), timers.multiplier.to_string()]
+            vec![exact_span(timers.heartbeat_interval.as_ref()), timers.multiplier.to_string()]
         }
     }
+}
+
+fn trunk_cells(trunk: &Trunk) -> Vec<String> {
+    let carrier = match trunk.lag.as_str() {
+        "" => trunk.interface.clone(),
+        lag => kind::resource_name(Kind::Lag, lag),
+    };
+    let allowed = match vid_ranges(&trunk.allowed) {
+        _ if trunk.allowed_none() => "none".to_owned(),
+        all if all.is_empty() => "linked".to_owned(),
+        list => list,
+    };
+    vec![
+        trunk.gateway_bridge.clone(),
+        trunk.host.clone(),
+        carrier,
+        allowed,
+        trunk.native_vid.map_or_else(String::new, |vid| vid.to_string()),
+        format!("{:#06x}", trunk.tpid),
+        admin(trunk.admin()),
+    ]
 }
 
 fn host_cells(host: &Host) -> Vec<String> {
@@ -245,7 +258,7 @@ fn zone_cells(zone: &TunnelZone) -> Vec<String> {
 fn bfd(timers: Option<&BfdTimers>) -> String {
     timers.map_or_else(
         || "off".to_owned(),
-        |timers| format!("{} x {}", span(timers.interval.as_ref()), timers.multiplier),
+        |timers| format!("{} x {}", exact_span(timers.interval.as_ref()), timers.multiplier),
     )
 }
 
@@ -261,4 +274,26 @@ fn limit(limit: Option<&MacLimit>) -> String {
         };
         format!("{}{policy}", limit.entries)
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_trunk_that_allows_nothing_on_a_lag_is_shown_so() {
+        let trunk = Trunk { lag: "b0".to_owned(), allowed_none: Some(true), ..Trunk::default() };
+
+        assert_eq!(trunk_cells(&trunk)[2..4], ["lags/b0", "none"]);
+        assert_eq!(trunk_cells(&Trunk::default())[3], "linked");
+    }
+
+    #[test]
+    fn configured_durations_are_not_rounded() {
+        for (seconds, nanos, text) in
+            [(300, 0, "5m"), (3661, 0, "3661s"), (1, 500_000_000, "1500ms")]
+        {
+            assert_eq!(exact_span(Some(&pbjson_types::Duration { seconds, nanos })), text);
+        }
+    }
 }

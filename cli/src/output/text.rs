@@ -94,6 +94,15 @@ pub(crate) fn span(given: Option<&pbjson_types::Duration>) -> String {
     known(given).map_or_else(|| "-".to_owned(), duration)
 }
 
+/// A configured time span without rounding, as the site file takes it: `5m`, `3661s`, `1500ms`.
+pub(crate) fn exact_span(given: Option<&pbjson_types::Duration>) -> String {
+    let Some(millis) = known(given).map(|span| span.as_millis()) else { return "-".to_owned() };
+    let units = [(3_600_000, "h"), (60_000, "m"), (1000, "s")];
+    let whole = units.into_iter().find(|(unit, _)| millis > 0 && millis.is_multiple_of(*unit));
+    let (unit, name) = whole.unwrap_or((1, "ms"));
+    format!("{}{name}", millis / unit)
+}
+
 /// How long nobody forwarded, at most: up to the next millisecond, so that what is shown and what is compared
 /// are the same.
 pub(crate) fn gap(takeover: &Takeover) -> Duration {
