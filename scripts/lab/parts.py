@@ -5,7 +5,7 @@ import resource
 import subprocess
 import tempfile
 import time
-from collections.abc import Mapping, Sequence
+from collections.abc import Callable, Mapping, Sequence
 from dataclasses import dataclass
 from typing import IO
 
@@ -25,8 +25,34 @@ class _Running:
     began: float
 
 
-def run(report: Report, commands: Mapping[str, Sequence[str]], jobs: int, hang_seconds: float = HANG_SECONDS) -> None:
-    """Starts the commands in their order, `jobs` at a time, and adds the output and the counts of each to the report.
+class Headroom:
+    """Whether the CPUs can take another part. Saturated, they would starve the drivers and sniffers of the parts that run."""
+
+    _WINDOW_SECONDS = 2.0
+    _IDLE_SHARE = 0.35
+
+    def __init__(self) -> None:
+        self._since, self._ticks = time.monotonic(), _cpu_ticks()
+
+    def __call__(self) -> bool:
+        """True at most once in a window, so that the load of the part that started last is seen."""
+        if time.monotonic() < self._since + self._WINDOW_SECONDS:
+            return False
+        (idle_before, total_before), (idle, total) = self._ticks, _cpu_ticks()
+        self._since, self._ticks = time.monotonic(), (idle, total)
+        return idle - idle_before >= self._IDLE_SHARE * (total - total_before)
+
+
+def _cpu_ticks() -> tuple[int, int]:
+    """Idle and all clock ticks of the machine."""
+    with open("/proc/stat", encoding="ascii") as file:
+        ticks = [int(word) for word in file.readline().split()[1:9]]
+    return ticks[3] + ticks[4], sum(ticks)
+
+
+def run(report: Report, commands: Mapping[str, Sequence[str]], jobs: int, has_room: Callable[[], bool],
+        hang_seconds: float = HANG_SECONDS) -> None:
+    """Starts the commands in their order, up to `jobs` at a time, and adds the output and the counts of each to the report.
 
     A command ends its output with the closing line of a `Report`.
     """
@@ -34,7 +60,7 @@ def run(report: Report, commands: Mapping[str, Sequence[str]], jobs: int, hang_s
     running: list[_Running] = []
     try:
         while waiting or running:
-            while waiting and len(running) < jobs:
+            if (has_room() or not running) and waiting and len(running) < jobs:
                 running.append(_start(*waiting.pop(0)))
             time.sleep(0.05)
             for part in list(running):

@@ -7,7 +7,7 @@ import os
 import subprocess
 import sys
 
-from .netns import LabError, wait_until
+from .netns import PATIENCE, LabError, wait_until
 from .numbered import OVERRUN, RECORD, SENT
 
 # Frames of each stream. Every one of them is forwarded, copied and looked at on the cores that all hosts of the lab share:
@@ -87,7 +87,7 @@ class Tally:
         self._process = lab.spawn(next(iter(places.values())).namespace, sys.executable, "-m",
                                   "lab.numbered", plan, stdin=subprocess.DEVNULL)
         lab.on_close(self._records.close)
-        if not wait_until(lambda: self.mark() > 0 or self._process.poll() is not None, 10):
+        if not wait_until(lambda: self.mark() > 0 or self._process.poll() is not None, PATIENCE):
             raise LabError("the sender of numbered frames does not start")
         self._check_running()
 
@@ -103,7 +103,7 @@ class Tally:
     def stop(self):
         """Ends the streams; the figures stay."""
         self._process.terminate()
-        self._process.wait(10)
+        self._process.wait(PATIENCE)
         self.mark()
         self._records.close()
 

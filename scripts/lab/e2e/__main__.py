@@ -1,6 +1,7 @@
 """`lab e2e [PART ...]`: runs the end-to-end tests, or the parts that are named.
 
-Each part runs once, in a process of its own, SLUICE_LAB_JOBS of them at a time. `demo` is a part as well.
+Each part runs once, in a process of its own, up to SLUICE_LAB_JOBS at a time while the CPUs have room.
+`demo` is a part as well.
 """
 
 import os
@@ -26,7 +27,8 @@ PARTS = {module.__name__.rpartition(".")[2]: module for module in (
     redundancy_figures, redundancy_shared, redundancy_joined, redundancy_replaced, redundancy_guard, redundancy_dpdk, redundancy_hostile,
     redundancy_last)}
 # These start first, so that no long part is left to run alone at the end.
-SLOWEST = ("redundancy_mlag", "redundancy_lease", "redundancy_ring", "redundancy_joined", "redundancy_bundled", "demo")
+SLOWEST = ("redundancy_mlag", "redundancy_lease", "redundancy_ring", "redundancy_joined", "redundancy_bundled",
+           "redundancy_replaced", "cluster_access", "demo")
 # Parts wait most of the time.
 JOBS = int(os.environ.get("SLUICE_LAB_JOBS", 2 * len(os.sched_getaffinity(0))))
 # Only when they are named.
@@ -46,7 +48,7 @@ def main(names):
         _run(report, names[0])
     else:
         names = names or dict.fromkeys([*SLOWEST, *(name for name in PARTS if name not in LONG)])
-        parts.run(report, {name: _command(name) for name in names}, JOBS)
+        parts.run(report, {name: _command(name) for name in names}, JOBS, parts.Headroom())
     return report.close()
 
 

@@ -26,9 +26,10 @@ def run(report):
 
         def hears():
             cable.send(bpdu())
+            # Now, since the trunk opens again by itself after a while.
+            report.check(f"{name} shuts its trunk", pair.gateways[name].wait_reason("GUARD_SHUT"))
             return lambda: None
         judge(report, f"{name}, which forwards: it hears a switch that speaks spanning tree", play(pair, hears))
-        report.check(f"{name} has shut its trunk, and the other gateway forwards",
-                     pair.gateways[name].wait_reason("GUARD_SHUT") and pair.forwarder() != name)
+        report.check("the other gateway forwards", pair.forwarder() != name)
         cable.close()
         pair.streams.stop()

@@ -10,10 +10,11 @@ from lab import parts, timers
 from lab.report import Report
 
 
-def run(scripts, jobs=2, **options):
+def run(scripts, jobs=2, has_room=True, **options):
     out = io.StringIO()
     report = Report(out=out)
-    parts.run(report, {name: [sys.executable, "-c", script] for name, script in scripts.items()}, jobs, **options)
+    parts.run(report, {name: [sys.executable, "-c", script] for name, script in scripts.items()}, jobs,
+              lambda: has_room, **options)
     return (report.passed, report.failed, report.skipped), report.close(), out.getvalue()
 
 
@@ -39,9 +40,13 @@ print('1 passed, 1 failed' if is_first else '2 passed, 0 failed')
 
     def test_a_part_that_crashes_hangs_or_does_not_count_fails_the_run(self):
         for script in ("print('1 passed, 0 failed'); exit(3)", "print('no count')", "import time; time.sleep(600)"):
-            counts, code, output = run({"broken": script}, hang_seconds=2)
+            counts, code, output = run({"broken": script}, hang_seconds=1)
             self.assertEqual((counts[1], code), (1, 1), output)
             self.assertIn("FAILED broken runs to its end", output)
+
+    def test_a_machine_without_headroom_still_runs_every_part(self):
+        scripts = dict.fromkeys("abc", "print('1 passed, 0 failed')")
+        self.assertEqual(run(scripts, has_room=False)[0], (3, 0, 0))
 
     def test_parts_run_at_the_same_time(self):
         def meets(own, other):
