@@ -1,6 +1,6 @@
 //! A guard: vouches for hosts that it hears, and condemns those that it does not.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -37,7 +37,8 @@ pub(super) struct Guard {
     floor: Epoch,
     /// For each verdict that silence would lead to.
     dead_timers: BTreeMap<Verdict, DeadTimer>,
-    condemned: BTreeSet<Verdict>,
+    /// Newest first.
+    condemned: Vec<Verdict>,
     /// Counts the changes of what is condemned.
     version: u32,
 }
@@ -53,7 +54,7 @@ impl Guard {
             grace_end: Duration::ZERO,
             floor: Epoch(0),
             dead_timers: BTreeMap::new(),
-            condemned: BTreeSet::new(),
+            condemned: Vec::new(),
             version: 0,
         }
     }
@@ -74,7 +75,7 @@ impl Guard {
         self.floor
     }
 
-    pub(super) const fn condemned(&self) -> &BTreeSet<Verdict> {
+    pub(super) fn condemned(&self) -> &[Verdict] {
         &self.condemned
     }
 
@@ -187,7 +188,9 @@ impl Guard {
         let Some(term) = rights.of_epoch(epoch) else { return };
         let is_ours = if epoch == rights.epoch() { self.guards(term) } else { self.remembers };
         let is_known = term.members.contains_key(&member);
-        if is_known && is_ours && self.condemned.insert(Verdict { member, epoch }) {
+        let verdict = Verdict { member, epoch };
+        if is_known && is_ours && !self.condemned.contains(&verdict) {
+            self.condemned.insert(0, verdict);
             self.version = self.version.wrapping_add(1);
         }
     }

@@ -38,6 +38,7 @@
 //! Must not know: sockets, frames, keys' origin, how rights are replicated.
 
 mod claimant;
+mod format;
 mod gates;
 mod guard;
 mod node;
@@ -50,6 +51,7 @@ mod timing;
 
 use std::fmt;
 
+pub use format::{Coverage, Format, Overflow};
 pub use node::{Action, Event, Node, Readiness};
 pub use peers::PeerView;
 pub use propose::{Candidate, Wanted, conclude, propose};

@@ -8,7 +8,7 @@ use super::claimant::{Claimant, Evidence};
 use super::guard::Guard;
 use super::peers::{Freshness, PeerView, Peers};
 use super::pulse::{Echo, Flags, Pulse, Verdict};
-use super::{DeriveTiming, Epoch, GateId, Incarnation, Rights, Timing};
+use super::{Coverage, DeriveTiming, Epoch, GateId, Incarnation, Rights, Timing};
 use crate::lacp::SharedLag;
 use crate::replicated::NodeId;
 use crate::topology::Failover;
@@ -62,7 +62,7 @@ pub enum Action {
         /// When it closes by itself.
         open_until: Duration,
     },
-    /// To be sealed and sent to its receiver.
+    /// To be [paged](Pulse::paged), sealed and sent to its receiver.
     Send(Box<Pulse>),
 }
 
@@ -446,10 +446,11 @@ impl Node {
             seen: self.peers.get(to).map_or(0, |peer| peer.version),
             echo,
             missing: self.missing(now, self.timing.guard),
-            verdicts: self.guard.condemned().iter().copied().collect(),
+            verdicts: self.guard.condemned().to_vec(),
             given_up: self.claimant.given_up.iter().copied().collect(),
             unusable: self.claimant.unusable(),
             lags: self.lags.clone(),
+            coverage: Coverage::ALL,
         }
     }
 }

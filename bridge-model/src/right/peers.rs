@@ -229,10 +229,15 @@ impl Peer {
         self.seen = pulse.seen;
         self.version = pulse.version;
         self.verdicts.extend(&pulse.verdicts);
-        self.missing = pulse.missing.iter().copied().collect();
+        let covered = &pulse.coverage;
+        self.missing.retain(|member| !covered.missing.contains(&member.0));
+        self.missing.extend(&pulse.missing);
         self.given_up.extend(&pulse.given_up);
-        self.unusable = pulse.unusable.iter().copied().collect();
-        self.lags.clone_from(&pulse.lags);
+        self.unusable.retain(|place| !covered.unusable.contains(&u64::from(*place)));
+        self.unusable.extend(&pulse.unusable);
+        self.lags.retain(|lag| !covered.lags.contains(&u64::from(lag.lag)));
+        self.lags.extend(&pulse.lags);
+        self.lags.sort_by_key(|lag| lag.lag);
     }
 
     fn view(&self, now: Duration, timing: &Timing) -> PeerView {

@@ -3,7 +3,7 @@
 //! | octets | field |
 //! |---|---|
 //! | 4 | `SLRF` |
-//! | 1 | version, 2 |
+//! | 1 | [`Format`]: 2 or 3 |
 //! | 1 | flags |
 //! | 8, 8 | sender, receiver: a packet for one member means nothing to another |
 //! | 8, 8 | the sender's incarnation, and its sequence number in that |
@@ -12,6 +12,7 @@
 //! | 4, 4 | version of the sender's verdicts, and that of the receiver's that it has |
 //! | 8, 8, 8 | echo: stamp, lowest and highest epoch; zero without one |
 //! | 1, 1, 1, 1, 1 | how many verdicts, missing members, given up and unusable segments, and aggregations follow |
+//! | 8, 8, three times | format 3 only: first and last key of the [`Coverage`] |
 //! | 16 each | verdict: member, epoch |
 //! | 8 each | missing member |
 //! | 2 each | segment |
@@ -27,29 +28,35 @@ use std::time::Duration;
 use hmac::{Hmac, Mac};
 use sha2::Sha256;
 
-use super::{Epoch, Incarnation};
+use super::format::Capacity;
+use super::{Coverage, Epoch, Format, Incarnation};
 use crate::lacp::SharedLag;
 use crate::replicated::NodeId;
 use crate::wire::bytes::array;
 
 /// No pulse is longer, in octets, so it fits any path.
-pub const MAX_LEN: usize = FIXED_LEN
-    + MAX_VERDICTS * 16
-    + MAX_MISSING * 8
-    + 2 * MAX_SEGMENTS * 2
-    + MAX_LAGS * LAG_LEN
-    + TAG_LEN;
+pub const MAX_LEN: usize = 1228;
+const _: () = assert!(longest(Format::V2) <= MAX_LEN && longest(Format::V3) <= MAX_LEN);
 
 const MAGIC: [u8; 4] = *b"SLRF";
-const VERSION: u8 = 2;
 const FIXED_LEN: usize = 107;
+const COVERAGE_LEN: usize = 48;
 /// Octets of a seal.
 pub(crate) const TAG_LEN: usize = 16;
-const MAX_VERDICTS: usize = 32;
-const MAX_MISSING: usize = 32;
-const MAX_SEGMENTS: usize = 64;
-const MAX_LAGS: usize = 9;
 const LAG_LEN: usize = 9;
+
+/// Where the lists begin.
+const fn header_len(format: Format) -> usize {
+    match format {
+        Format::V2 => FIXED_LEN,
+        Format::V3 => FIXED_LEN + COVERAGE_LEN,
+    }
+}
+
+const fn longest(format: Format) -> usize {
+    let Capacity { verdicts, missing, segments, lags } = format.capacity();
+    header_len(format) + verdicts * 16 + missing * 8 + 2 * segments * 2 + lags * LAG_LEN + TAG_LEN
+}
 
 /// The key of a cluster's pulses, of its probes for loops, and of what hosts say as a VLAN passes: each begins with
 /// other words, so none can be taken for another.
@@ -90,7 +97,7 @@ pub enum Unreadable {
     #[error("not a pulse, or cut short")]
     Malformed,
     /// Another version of the format.
-    #[error("pulse of version {0}, expected 2: finish the upgrade of all members")]
+    #[error("pulse of version {0}, expected 2 or 3: finish the upgrade of all members")]
     Version(u8),
     /// Sealed with another key, or changed under way.
     #[error("pulse with a wrong seal: from another cluster, or changed under way")]
@@ -180,26 +187,27 @@ pub struct Pulse {
     pub seen: u32,
     /// The answer to a pulse that asked.
     pub echo: Option<Echo>,
-    /// Whom the sender has condemned, as a guard. At most 32 are sent.
+    /// Whom the sender has condemned, as a guard, newest first.
     pub verdicts: Vec<Verdict>,
-    /// Members that the sender does not hear now. At most 32 are sent.
+    /// Members that the sender does not hear now.
     pub missing: Vec<NodeId>,
-    /// Segments that it has given up in the epoch that it claims, by their place in that term. At most
-    /// 64 are sent.
+    /// Segments that it has given up in the epoch that it claims, by their place in that term.
     pub given_up: Vec<u16>,
-    /// Segments that it has no working trunk of, by their place in the term of `committed`. At most 64
-    /// are sent.
+    /// Segments that it has no working trunk of, by their place in the term of `committed`.
     pub unusable: Vec<u16>,
-    /// Its part of the aggregations that it shares with others. At most 9 are sent.
+    /// Its part of the aggregations that it shares with others.
     pub lags: Vec<SharedLag>,
+    /// Which part of the lists this is.
+    pub coverage: Coverage,
 }
 
 impl Pulse {
-    /// The datagram's payload.
+    /// The datagram's payload, in the oldest format that carries it. Long lists have to be [paged](Self::paged) first.
     pub fn seal(&self, key: &PulseKey) -> Vec<u8> {
+        let format = self.format();
         let mut bytes = Vec::with_capacity(MAX_LEN);
         bytes.extend(MAGIC);
-        bytes.extend([VERSION, self.flags.to_octet()]);
+        bytes.extend([format.number(), self.flags.to_octet()]);
         for number in [self.from.0, self.to.0, self.incarnation.0, self.sequence, nanos(self.stamp)]
         {
             bytes.extend(number.to_be_bytes());
@@ -211,14 +219,13 @@ impl Pulse {
         bytes.extend(self.seen.to_be_bytes());
         let echo = self.echo.map_or([0; 3], |echo| [nanos(echo.stamp), echo.low.0, echo.high.0]);
         bytes.extend(echo.iter().flat_map(|number| number.to_be_bytes()));
-        // One that does not fit is left out, which costs time and not safety.
-        let verdicts = first(&self.verdicts, MAX_VERDICTS);
-        let missing = first(&self.missing, MAX_MISSING);
-        let given_up = first(&self.given_up, MAX_SEGMENTS);
-        let unusable = first(&self.unusable, MAX_SEGMENTS);
-        let lags = first(&self.lags, MAX_LAGS);
-        let counts = [verdicts.len(), missing.len(), given_up.len(), unusable.len(), lags.len()];
-        bytes.extend(counts.map(|count| u8::try_from(count).unwrap_or(u8::MAX)));
+        let Self { verdicts, missing, given_up, unusable, lags, coverage, .. } = self;
+        bytes.extend(self.lengths().map(|count| u8::try_from(count).unwrap_or(u8::MAX)));
+        if format == Format::V3 {
+            let ranges = [&coverage.missing, &coverage.unusable, &coverage.lags];
+            let ends = ranges.into_iter().flat_map(|range| [range.start(), range.end()]);
+            bytes.extend(ends.flat_map(|key| key.to_be_bytes()));
+        }
         for verdict in verdicts {
             bytes.extend(verdict.member.0.to_be_bytes());
             bytes.extend(verdict.epoch.0.to_be_bytes());
@@ -241,29 +248,34 @@ impl Pulse {
             return Err(Unreadable::Malformed);
         }
         let version = bytes.get(4).copied().ok_or(Unreadable::Malformed)?;
-        if version != VERSION {
-            return Err(Unreadable::Version(version));
-        }
+        let format = [Format::V2, Format::V3].into_iter().find(|format| format.number() == version);
+        let format = format.ok_or(Unreadable::Version(version))?;
         let end = bytes.len().checked_sub(TAG_LEN).ok_or(Unreadable::Malformed)?;
         let (body, tag) = bytes.split_at(end);
         if !key.verifies(body, tag) {
             return Err(Unreadable::Seal);
         }
-        Self::read(body).ok_or(Unreadable::Malformed)
+        Self::read(body, format).ok_or(Unreadable::Malformed)
     }
 
-    fn read(body: &[u8]) -> Option<Self> {
+    fn read(body: &[u8], format: Format) -> Option<Self> {
         let word = |at: usize| array(body, at).map(u64::from_be_bytes);
         let half = |at: usize| array(body, at).map(u32::from_be_bytes);
         let counts: [u8; 5] = array(body, FIXED_LEN - 5)?;
-        let [verdicts, missing, given_up, unusable, lags] = counts.map(usize::from);
-        if verdicts > MAX_VERDICTS || missing > MAX_MISSING {
+        let lengths = counts.map(usize::from);
+        if !format.capacity().holds(lengths) {
             return None;
         }
-        if given_up > MAX_SEGMENTS || unusable > MAX_SEGMENTS || lags > MAX_LAGS {
-            return None;
-        }
-        let members = FIXED_LEN + verdicts * 16;
+        let [verdicts, missing, given_up, unusable, lags] = lengths;
+        let range = |index: usize| {
+            let at = FIXED_LEN + index * 16;
+            Some(word(at)?..=word(at + 8)?)
+        };
+        let coverage = match format {
+            Format::V2 => Coverage::ALL,
+            Format::V3 => Coverage { missing: range(0)?, unusable: range(1)?, lags: range(2)? },
+        };
+        let members = header_len(format) + verdicts * 16;
         let lists = members + missing * 8;
         let shared = lists + (given_up + unusable) * 2;
         if body.len() != shared + lags * LAG_LEN {
@@ -274,7 +286,7 @@ impl Pulse {
             (0..count).map(at).collect::<Option<Vec<u16>>>()
         };
         let verdict = |index: usize| {
-            let at = FIXED_LEN + index * 16;
+            let at = header_len(format) + index * 16;
             Some(Verdict { member: NodeId(word(at)?), epoch: Epoch(word(at + 8)?) })
         };
         let absent = |index: usize| word(members + index * 8).map(NodeId);
@@ -307,12 +319,9 @@ impl Pulse {
             given_up: segments(0, given_up)?,
             unusable: segments(given_up, unusable)?,
             lags: (0..lags).map(lag).collect::<Option<_>>()?,
+            coverage,
         })
     }
-}
-
-fn first<T>(list: &[T], count: usize) -> &[T] {
-    list.get(..count).unwrap_or(list)
 }
 
 fn nanos(time: Duration) -> u64 {

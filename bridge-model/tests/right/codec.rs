@@ -5,7 +5,8 @@ use std::time::Duration;
 use bridge_model::lacp::SharedLag;
 use bridge_model::replicated::NodeId;
 use bridge_model::right::{
-    Echo, Epoch, Flags, Incarnation, MAX_LEN, Pulse, PulseKey, Unreadable, Verdict,
+    Coverage, Echo, Epoch, Flags, Format, Incarnation, MAX_LEN, Pulse, PulseKey, Unreadable,
+    Verdict,
 };
 use proptest::collection::vec;
 use proptest::prelude::*;
@@ -33,6 +34,7 @@ fn pulse() -> Pulse {
         given_up: vec![17],
         unusable: vec![18, 19],
         lags: vec![SharedLag { lag: 20, partner: 21, links: 22 }],
+        coverage: Coverage::ALL,
     }
 }
 
@@ -76,6 +78,7 @@ prop_compose! {
             given_up,
             unusable,
             lags: lags.into_iter().map(lag).collect(),
+            coverage: Coverage::ALL,
         }
     }
 }
@@ -101,17 +104,36 @@ proptest! {
 #[test]
 fn the_longest_pulse_fits_any_path() {
     const { assert!(MAX_LEN <= 1232, "what the least path of IPv6 carries of a datagram") };
-    let mut long = pulse();
+    let mut long = Pulse { sequence: 0, ..pulse() };
     long.verdicts = vec![Verdict { member: NodeId(1), epoch: Epoch(1) }; 100];
     long.missing = vec![NodeId(1); 100];
     long.given_up = vec![1; 100];
     long.unusable = vec![1; 100];
     long.lags = vec![SharedLag { lag: 1, partner: 2, links: 3 }; 100];
-    let bytes = long.seal(&key());
-    assert_eq!(bytes.len(), MAX_LEN);
-    let read = Pulse::open(&bytes, &key()).unwrap();
-    assert_eq!((read.verdicts.len(), read.missing.len()), (32, 32));
-    assert_eq!((read.given_up.len(), read.unusable.len(), read.lags.len()), (64, 64, 9));
+    for format in [Format::V2, Format::V3] {
+        let page = long.clone().paged(format);
+        let bytes = page.seal(&key());
+        assert!(bytes.len() <= MAX_LEN && bytes[4] == format.number());
+        assert_eq!(Pulse::open(&bytes, &key()), Ok(page));
+    }
+}
+
+#[test]
+fn the_newest_verdict_is_on_every_page() {
+    let verdict = |member| Verdict { member: NodeId(member), epoch: Epoch(1) };
+    for sequence in 0..20 {
+        let long = Pulse { sequence, verdicts: (0..200).map(verdict).collect(), ..pulse() };
+        assert!(long.paged(Format::V3).verdicts.contains(&verdict(0)));
+    }
+}
+
+#[test]
+fn format_3_is_format_2_with_the_coverage_before_the_lists() {
+    let coverage = Coverage { missing: 1..=2, unusable: 3..=4, lags: 5..=6 };
+    let (old, new) = (pulse().seal(&key()), Pulse { coverage, ..pulse() }.seal(&key()));
+    let keys: Vec<u8> = (1..=6_u64).flat_map(u64::to_be_bytes).collect();
+    let expected = [b"SLRF\x03", &old[5..107], &keys, &old[107..old.len() - 16]].concat();
+    assert_eq!(new[..new.len() - 16], expected);
 }
 
 #[test]
@@ -132,8 +154,8 @@ fn a_pulse_that_is_cut_short_longer_or_changed_in_one_bit_is_refused() {
 fn what_is_wrong_with_a_pulse_is_told_apart() {
     let good = pulse().seal(&key());
     assert_eq!(Pulse::open(&good, &PulseKey::new([8; 32])), Err(Unreadable::Seal));
-    let newer = [&b"SLRF\x03"[..], &good[5..]].concat();
-    assert_eq!(Pulse::open(&newer, &key()), Err(Unreadable::Version(3)));
+    let newer = [&b"SLRF\x04"[..], &good[5..]].concat();
+    assert_eq!(Pulse::open(&newer, &key()), Err(Unreadable::Version(4)));
     assert_eq!(Pulse::open(b"SLRG", &key()), Err(Unreadable::Malformed));
     assert_eq!(Pulse::open(&[0; MAX_LEN + 1], &key()), Err(Unreadable::Malformed));
 }

@@ -8,6 +8,8 @@ mod codec;
 #[cfg(test)]
 mod faults;
 #[cfg(test)]
+mod paging;
+#[cfg(test)]
 mod rules;
 #[cfg(test)]
 mod statistics;

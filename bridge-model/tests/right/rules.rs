@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use bridge_model::replicated::NodeId;
 use bridge_model::right::{
-    Action, Echo, Epoch, Event, Flags, GateId, GuardSet, Incarnation, InvalidGuards, Node, Pulse,
-    Readiness, Rights, Table, Term, Timing, Verdict,
+    Action, Coverage, Echo, Epoch, Event, Flags, GateId, GuardSet, Incarnation, InvalidGuards,
+    Node, Pulse, Readiness, Rights, Table, Term, Timing, Verdict,
 };
 
 use crate::world::{first_term, line, segment, vid};
@@ -77,6 +77,7 @@ impl Member {
             given_up: Vec::new(),
             unusable: Vec::new(),
             lags: Vec::new(),
+            coverage: Coverage::ALL,
         }
     }
 

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{Action, Drain, Members, NodeId, Replicated};
-use bridge_model::right::{Epoch, Incarnation, PeerView, Rights, Term};
+use bridge_model::right::{Epoch, Format, Incarnation, PeerView, Rights, Term};
 use bridge_model::topology::{Failover, Topology};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
@@ -108,6 +108,7 @@ struct Known {
     epoch: Option<Epoch>,
     is_told: bool,
     failover: Failover,
+    format: Format,
     failed: Failed,
     /// The log index of the newest drill.
     drill: u64,
@@ -151,6 +152,10 @@ impl Feeder {
         else {
             return;
         };
+        let format = Format::of(self.shared.common_log_version());
+        if std::mem::replace(&mut self.known.format, format) != format {
+            self.leases.tell(Order::Format(format));
+        }
         let failover = state.topology.failover_timers();
         if std::mem::replace(&mut self.known.failover, failover) != failover {
             self.leases.tell(Order::Configured(failover));

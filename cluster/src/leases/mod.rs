@@ -17,7 +17,7 @@ use bridge_model::handover::FrameDigest;
 use bridge_model::lacp::SharedLag;
 use bridge_model::replicated::NodeId;
 use bridge_model::right::{
-    Epoch, GateId, Incarnation, PeerView, PulseKey, Readiness, Rights, Succession,
+    Epoch, Format, GateId, Incarnation, PeerView, PulseKey, Readiness, Rights, Succession,
 };
 use bridge_model::topology::Failover;
 use bridge_model::types::Name;
@@ -96,6 +96,8 @@ pub enum Order {
     Members(BTreeMap<NodeId, SocketAddr>),
     /// The timers that the site asks for.
     Configured(Failover),
+    /// The newest heartbeat format that every member reads.
+    Format(Format),
     /// The rights in force.
     Committed(Option<Arc<Rights>>),
     /// Every worker runs the tables of this epoch and none those before.

@@ -10,7 +10,7 @@ use bridge_model::handover;
 use bridge_model::lacp::SharedLag;
 use bridge_model::replicated::NodeId;
 use bridge_model::right::{
-    Action, Epoch, Event, MAX_LEN, Node, Pulse, PulseKey, Readiness, Rights, Timing,
+    Action, Epoch, Event, Format, MAX_LEN, Node, Pulse, PulseKey, Readiness, Rights, Timing,
 };
 use bridge_model::topology::Failover;
 use bridge_model::types::Name;
@@ -46,6 +46,10 @@ pub(super) struct Thread {
     gates: Option<Box<dyn Gates>>,
     part: Option<(Node, PulseKey)>,
     known: Known,
+    /// The newest that every member reads.
+    format: Format,
+    /// It was logged that this format cannot carry all there is to say.
+    has_warned: bool,
     failed: Failed,
     /// The overview does not tell of it yet.
     is_hidden: bool,
@@ -105,6 +109,8 @@ impl Thread {
             gates: None,
             part: None,
             known: Known { readiness, ..Known::default() },
+            format: Format::V2,
+            has_warned: false,
             failed: Failed::default(),
             is_hidden: false,
             shown: Duration::ZERO,
@@ -250,6 +256,7 @@ impl Thread {
                 self.tell(now, Event::Contacts(members.keys().copied().collect()));
                 self.known.members = members;
             }
+            Order::Format(format) => (self.format, self.has_warned) = (format, false),
             Order::Configured(timers) => {
                 self.known.configured = timers;
                 self.tell(now, Event::Configured(timers));
@@ -356,10 +363,17 @@ impl Thread {
                 }
                 Action::Send(_) if is_mute => {}
                 Action::Send(pulse) => {
+                    let is_cut = self.format == Format::V2 && pulse.overflows_format_2();
+                    if is_cut && !std::mem::replace(&mut self.has_warned, true) {
+                        tracing::warn!(
+                            "heartbeats leave out shared LAGs, failed trunks or missing members until every member is \
+                             known to run a release after 0.1.0: see `sluice cluster status`"
+                        );
+                    }
                     let to = self.known.members.get(&pulse.to);
                     if let (Some(socket), Some(to)) = (&self.socket, to) {
                         // One that is lost is one that the machines are made for.
-                        let _ = socket.send_to(&pulse.seal(key), to);
+                        let _ = socket.send_to(&pulse.paged(self.format).seal(key), to);
                     }
                 }
             }
