@@ -7,7 +7,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::replicated::{Action, Drain, Members, NodeId, Replicated};
+use bridge_model::replicated::{Action, Drain, LogVersion, Members, NodeId, Replicated};
 use bridge_model::right::{Epoch, Format, Incarnation, PeerView, Rights, Term};
 use bridge_model::topology::{Failover, Topology};
 use tokio::task::JoinSet;
@@ -24,6 +24,8 @@ use crate::store::Identity;
 const LOOK: Duration = Duration::from_millis(10);
 /// How long each member leaves proposing to those with a lesser number.
 const PRECEDENCE: Duration = Duration::from_millis(100);
+/// How often the releases of the members are compared.
+const FORMAT_CHECK: Duration = Duration::from_millis(500);
 /// Names of hosts may lead elsewhere after a while.
 const RESOLVE: Duration = Duration::from_secs(30);
 
@@ -109,6 +111,7 @@ struct Known {
     is_told: bool,
     failover: Failover,
     format: Format,
+    format_checked: Option<Instant>,
     failed: Failed,
     /// The log index of the newest drill.
     drill: u64,
@@ -152,10 +155,7 @@ impl Feeder {
         else {
             return;
         };
-        let format = Format::of(self.shared.common_log_version());
-        if std::mem::replace(&mut self.known.format, format) != format {
-            self.leases.tell(Order::Format(format));
-        }
+        self.tell_format(state);
         let failover = state.topology.failover_timers();
         if std::mem::replace(&mut self.known.failover, failover) != failover {
             self.leases.tell(Order::Configured(failover));
@@ -183,6 +183,23 @@ impl Feeder {
             if drill.member == self.me {
                 self.leases.tell(Order::Drill(drill.gateway.clone()));
             }
+        }
+    }
+
+    /// The newest heartbeat format that every member reads. A silent member counts with the release that it reported
+    /// last: a failure is the worst time to fall back to a format that carries less.
+    fn tell_format(&mut self, state: &Replicated) {
+        if self.known.format_checked.is_some_and(|at| at.elapsed() < FORMAT_CHECK) {
+            return;
+        }
+        self.known.format_checked = Some(Instant::now());
+        let reports = self.shared.reports();
+        let reported = |member| reports.get(&member).map(|(report, _)| report.log_version);
+        let supported =
+            |member| if member == self.me { Some(LogVersion::NEWEST) } else { reported(member) };
+        let format = Format::of(state.common_log_version(supported));
+        if std::mem::replace(&mut self.known.format, format) != format {
+            self.leases.tell(Order::Format(format));
         }
     }
 

@@ -4,7 +4,10 @@
 //! downgraded up to that moment. Before the leader appends that first command it asks every member,
 //! because what they reported earlier may predate a downgrade.
 
-use bridge_model::replicated::{Action, Answer, Command, LogVersion, Member, NodeId};
+use bridge_model::replicated::{
+    Action, Answer, Command, Edit, LogVersion, Member, NodeId, Object, Replicated,
+};
+use bridge_model::right::{Format, Overflow};
 use futures_util::future::join_all;
 use proto::cluster::{VersionRequest, peer_error, peer_request, peer_response};
 use proto::failure::Failure;
@@ -28,6 +31,12 @@ impl Shared {
         command: &Command,
         deadline: Instant,
     ) -> Result<Option<MutexGuard<'_, ()>>, Attempt> {
+        if let Some(overflow) = heartbeat_overflow(&self.state(), &command.action)
+            && let Err(mut failure) = self.survey(LogVersion::V2).await
+        {
+            failure.message = format!("{overflow}; {}", failure.message);
+            return Err(Attempt::Answered(Err(failure)));
+        }
         let needed = command.action.log_version();
         let is_admission = matches!(command.action, Action::Admit { .. });
         if needed <= self.state().log_version && !is_admission {
@@ -132,6 +141,25 @@ fn too_old_to_join(host: &Member, supported: LogVersion, in_use: LogVersion) -> 
         host.name
     );
     Failure::new(ErrorReason::NotInThisRelease, message)
+}
+
+/// The host that `action` takes past what the heartbeats of release 0.1.0 carry, while a member may still run that.
+/// Returning to an earlier site is never refused for this: the cluster has run it before.
+fn heartbeat_overflow(state: &Replicated, action: &Action) -> Option<Overflow> {
+    if Format::of(state.log_version) != Format::V2 {
+        return None;
+    }
+    let may_grow = |edit: &Edit| {
+        matches!(edit, Edit::Put(Object::Lag(_) | Object::Trunk(_), _) | Edit::Replace(_))
+    };
+    match action {
+        Action::Restore(site) => state.topology.heartbeat_overflow(site),
+        Action::Change(change) if change.edits.iter().any(may_grow) => {
+            let (site, _) = state.preview(change).ok()?;
+            state.topology.heartbeat_overflow(&site)
+        }
+        _ => None,
+    }
 }
 
 fn upgrade_required(needed: LogVersion, outdated: &[&Member], silent: &[&Member]) -> Failure {

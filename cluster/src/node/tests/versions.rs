@@ -196,3 +196,34 @@ async fn a_snapshot_carries_the_version_to_a_new_member() {
     lab.assert_log_version(LogVersion::V2).await;
     lab.stop().await;
 }
+
+/// A site in which two hosts share this many LAGs.
+fn shared_lags(count: usize) -> Action {
+    let lag = |n| {
+        format!(
+            "{{name: l{n}, members: [{{host: a, interface: p{n}}}, {{host: b, interface: p{n}}}]}}"
+        )
+    };
+    let lags = (0..count).map(lag).collect::<Vec<_>>().join(",");
+    let text = format!("{{hosts: [{{name: a}}, {{name: b}}], lags: [{lags}]}}");
+    let site = bridge_model::site::parse("site", &text).unwrap();
+    Action::Change(Change { edits: vec![Edit::Replace(Box::new(site))], ..Change::default() })
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_site_that_outgrows_the_old_heartbeats_waits_for_every_member() {
+    let (lab, [_, second, _]) = Lab::of_three().await;
+    lab.until_same().await;
+    lab.downgrade(second);
+    lab.write(shared_lags(9)).await.unwrap();
+
+    let failure = lab.write(shared_lags(10)).await.unwrap_err();
+    assert_upgrade_required(&failure, &format!("upgrade {}, then", lab.name(second)));
+    assert!(failure.message.starts_with("hosts/a would have 10 LAGs"), "{failure}");
+
+    lab.upgrade(second);
+    lab.write(shared_lags(10)).await.unwrap();
+    lab.until_same().await;
+    assert_eq!(lab.nodes[&second].state().topology.lags.len(), 10);
+    lab.stop().await;
+}
