@@ -17,7 +17,7 @@ from . import (aggregation, badinput, cluster, cluster_access, cluster_links, cl
                overlay_mtu, overlay_refused, overlay_transfer, overlay_trunks, overlay_underlay,
                overlay_wire, redundancy_bundled, redundancy_dpdk, redundancy_guard, redundancy_hostile, redundancy_joined,
                redundancy_figures, redundancy_last, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_replaced,
-               redundancy_ring, redundancy_shared, reserved, scale, tags, taps)
+               redundancy_ring, redundancy_shared, reserved, scale, tags, taps, upgrade)
 
 PARTS = {module.__name__.rpartition(".")[2]: module for module in (
     tags, reserved, loops, aggregation, taps, lengths, scale, badinput, crash, overlay_wire, overlay_refused,
@@ -25,14 +25,14 @@ PARTS = {module.__name__.rpartition(".")[2]: module for module in (
     overlay_transfer, overlay_matrix, cluster, cluster_macs, cluster_trouble, cluster_access, guide,
     cluster_links, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_bundled, redundancy_ring,
     redundancy_figures, redundancy_shared, redundancy_joined, redundancy_replaced, redundancy_guard, redundancy_dpdk, redundancy_hostile,
-    redundancy_last)}
+    redundancy_last, upgrade)}
 # These start first, so that no long part is left to run alone at the end.
 SLOWEST = ("redundancy_mlag", "redundancy_lease", "redundancy_ring", "redundancy_joined", "redundancy_bundled",
            "redundancy_replaced", "cluster_access", "demo")
 # Parts wait most of the time.
 JOBS = int(os.environ.get("SLUICE_LAB_JOBS", 2 * len(os.sched_getaffinity(0))))
 # Only when they are named.
-LONG = ("overlay_matrix", "redundancy_shared")
+LONG = ("overlay_matrix", "redundancy_shared", "upgrade")
 
 
 def main(names):

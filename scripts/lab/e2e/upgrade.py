@@ -1,0 +1,267 @@
+"""A rolling upgrade from release 0.1.0 to this tree, under numbered streams and continuous writes.
+
+SLUICE_OLD_RELEASE names the folder with 0.1.0's binaries; `./scripts/soak upgrade` builds them.
+"""
+
+import contextlib
+import itertools
+import json
+import os
+import subprocess
+import threading
+from collections.abc import Iterator
+from dataclasses import dataclass
+from pathlib import Path
+from typing import cast
+from unittest import mock
+
+from .. import netns
+from ..netns import LabError, wait_until
+from ..report import Report
+from ..tally import Tally
+from ..witness import Witness
+from .pair import COMPUTE, GATEWAYS, WITNESS, Pair
+
+_PATIENCE = 180.0  # seconds for anything that should happen
+_CONFLICT = 4  # exit code of UPGRADE_REQUIRED
+_ANSWERED = (0, 12)  # exit codes of a complete result, without and with warnings
+
+# Changes that need log version 2.
+_FEATURES = {
+    "slower fail-over timers": {"failover": {"heartbeatInterval": "100ms", "multiplier": 10}},
+}
+
+
+@dataclass(frozen=True)
+class Release:
+    """The three programs of one release."""
+
+    daemon: str
+    cli: str
+    witness: str
+
+    def number(self) -> str:
+        return str(netns.run(self.cli, "--version").stdout.split()[-1])
+
+    @contextlib.contextmanager
+    def installed(self) -> Iterator[None]:
+        """The lab starts these programs meanwhile."""
+        with mock.patch.dict(os.environ, SLUICED=self.daemon, SLUICE=self.cli, SLUICE_WITNESS=self.witness):
+            yield
+
+    def ask(self, socket: str, *arguments: str, text: str | None = None) -> "subprocess.CompletedProcess[str]":
+        """Runs this release's CLI."""
+        done: subprocess.CompletedProcess[str] = netns.run(
+            self.cli, "--endpoints", f"unix:{socket}", *arguments, "--timeout", "60s",
+            input=text, check=False, timeout=_PATIENCE)
+        return done
+
+
+class Writer:
+    """Creates one bridge after another, through each host and with each CLI in turn."""
+
+    def __init__(self, sockets: list[str], releases: list[Release]) -> None:
+        self.acknowledged: list[str] = []
+        self.paused = threading.Lock()
+        self._routes = itertools.cycle(itertools.product(releases, sockets))
+        self._stopping = threading.Event()
+        self._thread = threading.Thread(target=self._write, daemon=True)
+        self._thread.start()
+
+    def _write(self) -> None:
+        for number, (release, socket) in enumerate(self._routes):
+            if self._stopping.wait(0.2):
+                return
+            name = f"written-{number}"
+            with self.paused:
+                done = release.ask(socket, "apply", "-f", "-", text=json.dumps({"bridges": [{"name": name}]}))
+                if done.returncode == 0:
+                    self.acknowledged.append(name)
+
+    def stop(self) -> None:
+        self._stopping.set()
+        self._thread.join()
+
+
+class DefaultTimers(Pair):
+    """Release 0.1.0 has no other timers."""
+
+    TIMERS = None
+
+
+class Upgrade:
+    """A cluster that the old release has formed, with traffic and writes running."""
+
+    def __init__(self, report: Report, pair: Pair, old: Release, new: Release) -> None:
+        self.report, self.pair, self.old, self.new = report, pair, old, new
+        with old.installed():
+            pair.form()
+        pair.watch()
+        # Taken from the pair, whose `settle` would demand seconds without a single lost frame.
+        self.streams, pair.streams = cast(Tally, pair.streams), None
+        self.running = dict.fromkeys([*pair.gateways, WITNESS], old)
+        self.writer = Writer([host.socket for host in pair.gateways.values()], [old, new])
+        pair.lab.on_close(self.writer.stop)
+
+    def replace(self, name: str, release: Release) -> None:
+        """Moves one member to a release, as docs/ops/upgrade.md says."""
+        self.report.title(f"{name} goes to {release.number()}")
+        undrain = None
+        if name in GATEWAYS:
+            if not wait_until(self.pair.is_redundant, _PATIENCE, 0.2):
+                raise LabError(f"no gateway can take over from {name}")
+            undrain = self.pair.drain(name)
+        self.stop(name)
+        self.start(name, release)
+        if undrain:
+            undrain()
+        self.check_healthy()
+
+    def stop(self, name: str) -> None:
+        if name == WITNESS:
+            process = cast("subprocess.Popen[bytes]", self.pair.witness.process)
+            process.terminate()
+            process.wait(_PATIENCE)
+        else:
+            self.pair.gateways[name].stop(_PATIENCE)
+
+    def start(self, name: str, release: Release) -> None:
+        self.running[name] = release
+        with release.installed():
+            if name == WITNESS:
+                self.pair.witness.start()
+            else:
+                self.pair.gateways[name].restart(seconds=_PATIENCE)
+
+    def check_healthy(self) -> None:
+        report, asked = self.report, self.pair.gateways[GATEWAYS[1]]
+        expected = {name: release.number() for name, release in self.running.items()}
+
+        def releases() -> dict[str, str]:
+            members = asked.cluster().get("members", [])
+            return {member["name"]: member["version"] for member in members if member["reachable"]}
+        report.check("`cluster status` shows the release of each member",
+                     wait_until(lambda: releases() == expected, _PATIENCE, 0.2), releases())
+        report.check("traffic flows", self.streams.wait_flow(0.2, _PATIENCE, self.streams.mark()))
+        before = len(self.writer.acknowledged)
+        report.check("writes are acknowledged", wait_until(lambda: len(self.writer.acknowledged) > before + 5, _PATIENCE))
+        with self.writer.paused:
+            self.pair.settle()
+            # It also fails while an entry is still on its way; different states never become equal.
+            agree = wait_until(lambda: asked.cli("cluster", "hash", check=False).returncode == 0, _PATIENCE, 0.5)
+            report.check("all members have the same state hash", agree, asked.said("cluster", "hash"))
+        complaints = {name: found for name, host in self.pair.gateways.items()
+                      if (found := [reason for reason, _ in host.reasons() if reason.startswith(("SITE_", "STORE_"))])}
+        report.check("every host accepts its site file and its store", not complaints, complaints)
+
+    def apply(self, asked: str, document: object) -> "subprocess.CompletedProcess[str]":
+        """`apply` fails if the site changes between its plan and its commit, so the writer waits."""
+        with self.writer.paused:
+            self.pair.gateways[asked].wait_programmed(60)
+            return self.new.ask(self.pair.gateways[asked].socket, "apply", "-f", "-", text=json.dumps(document))
+
+    def check_refused(self, asked: str, *obstacles: str) -> None:
+        """A feature of log version 2 is refused, and exactly these members are named."""
+        for feature, document in _FEATURES.items():
+            done = self.apply(asked, document)
+            remedy = done.stderr.partition("needs log version 2")[2]
+            named = {name for name in self.running if name in remedy}
+            self.report.check(f"{feature}: refused because of {', '.join(obstacles)}",
+                              done.returncode == _CONFLICT and named == set(obstacles), done)
+        self.check_log_version(asked, 1)
+
+    def check_log_version(self, asked: str, expected: int) -> None:
+        found = self.pair.gateways[asked].cluster().get("logVersion")
+        self.report.check(f"log version {expected} is in use", found == expected, found)
+
+    def check_old_programs(self) -> None:
+        """What the new daemon says and writes, as the old CLI reads it."""
+        host = self.pair.gateways[GATEWAYS[0]]
+        for command in (["status"], ["cluster", "status"], ["get", "bridges"], ["export"], ["history"], ["ports"]):
+            done = self.old.ask(host.socket, *command)
+            self.report.check(f"the old `sluice {' '.join(command)}` works against the new daemon",
+                              done.returncode in _ANSWERED and done.stdout and not done.stderr, done)
+        newest = self.writer.acknowledged[-1]
+        is_written = wait_until(lambda: newest in Path(host.site_file).read_text(encoding="utf-8"), _PATIENCE)
+        done = netns.run(self.old.cli, "check", "-f", host.site_file, check=False)
+        self.report.check("the old release reads the site file that the new one wrote",
+                          is_written and done.returncode in _ANSWERED and " is valid: " in done.stdout, done)
+
+    def use_features(self) -> None:
+        self.report.title("All members run the new release")
+        for feature, document in _FEATURES.items():
+            done = self.apply(GATEWAYS[0], document)
+            self.report.check(f"{feature}: accepted", done.returncode == 0, done)
+        self.check_log_version(GATEWAYS[0], 2)
+        self.check_healthy()
+
+    def check_old_cannot_join(self) -> None:
+        host = self.pair.gateways[GATEWAYS[0]]
+        with self.old.installed():
+            done = Witness(self.pair.lab, self.pair.management, "w-2", 10).join(host.token("witness"))
+        members = {member["name"] for member in host.cluster()["members"]}
+        self.report.check("the old release cannot join any more, and is told why",
+                          done.returncode != 0 and "log version 2" in done.stderr and members == set(self.running), done)
+
+    def check_old_cannot_return(self) -> None:
+        self.report.title(f"{WITNESS} goes back too late")
+        self.stop(WITNESS)
+        self.start(WITNESS, self.old)
+
+        def said() -> str:
+            return self.old.ask(self.pair.witness.socket, "cluster", "status").stdout
+        self.report.check("the old release refuses the store, and says why",
+                          wait_until(lambda: "use the newer program" in said(), _PATIENCE, 0.2), said())
+        self.replace(WITNESS, self.new)
+
+    def check_totals(self) -> None:
+        self.report.title("Over the whole run")
+        self.writer.stop()
+        self.streams.stop()
+        self.pair.settle()
+        written = set(self.writer.acknowledged)
+        for name, host in self.pair.gateways.items():
+            lost = written - {line.removeprefix("bridges/") for line in host.cli("get", "bridges", "-o", "name").stdout.split()}
+            self.report.check(f"{name} has all {len(written)} acknowledged writes", not lost, sorted(lost))
+        for way in self.streams.ways:
+            outcome = self.streams.outcome(way, 0, self.streams.mark())
+            self.report.check(f"no frame twice, {way}: {outcome}", outcome.once and outcome.lost < outcome.sent)
+
+
+def run(report: Report) -> None:
+    report.title("A rolling upgrade from release 0.1.0")
+    folder = os.environ.get("SLUICE_OLD_RELEASE")
+    if not folder:
+        raise LabError("SLUICE_OLD_RELEASE is not set: run ./scripts/soak upgrade")
+    old = Release(f"{folder}/sluiced", f"{folder}/sluice", f"{folder}/sluice-witness")
+    new = Release(os.environ["SLUICED"], os.environ["SLUICE"], os.environ["SLUICE_WITNESS"])
+    if old.number() == new.number():
+        raise LabError(f"both sets of binaries are release {old.number()}")
+    first, second = GATEWAYS
+    with DefaultTimers(report) as pair:
+        upgrade = Upgrade(report, pair, old, new)
+        upgrade.check_healthy()
+
+        upgrade.replace(second, new)
+        pair.gateways[second].cli("cluster", "transfer-leader", first)
+        upgrade.check_refused(second, first, WITNESS, COMPUTE)
+        upgrade.replace(WITNESS, new)
+        upgrade.replace(first, new)
+        upgrade.check_refused(first, COMPUTE)
+        upgrade.replace(COMPUTE, new)
+        upgrade.check_old_programs()
+
+        upgrade.replace(first, old)
+        upgrade.check_refused(second, first)
+        upgrade.replace(first, new)
+
+        report.title("A member that is down may have any release")
+        upgrade.stop(COMPUTE)
+        upgrade.check_refused(first, COMPUTE)
+        upgrade.start(COMPUTE, new)
+        upgrade.check_healthy()
+
+        upgrade.use_features()
+        upgrade.check_old_cannot_join()
+        upgrade.check_old_cannot_return()
+        upgrade.check_totals()
