@@ -1,4 +1,7 @@
 //! The limits of forwarding rules section 1, checked where the state is committed.
+//!
+//! The replicated state machine applies these rules to stored entries, so they are frozen. A new rule
+//! belongs in a check before the proposal: see docs/adr/0036-log-versions.md.
 
 use std::collections::BTreeMap;
 use std::fmt;
