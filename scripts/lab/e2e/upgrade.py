@@ -156,9 +156,11 @@ class Upgrade:
 
     def apply(self, asked: str, document: object) -> "subprocess.CompletedProcess[str]":
         """`apply` fails if the site changes between its plan and its commit, so the writer waits."""
+        socket = self.pair.gateways[asked].socket
         with self.writer.paused:
-            self.pair.gateways[asked].wait_programmed(60)
-            return self.new.ask(self.pair.gateways[asked].socket, "apply", "-f", "-", text=json.dumps(document))
+            newest = self.writer.acknowledged[-1]
+            wait_until(lambda: self.new.ask(socket, "get", "bridge", newest).returncode == 0, _PATIENCE, 0.1)
+            return self.new.ask(socket, "apply", "-f", "-", text=json.dumps(document))
 
     def check_refused(self, asked: str, *obstacles: str) -> None:
         """A feature of log version 2 is refused, and exactly these members are named."""
