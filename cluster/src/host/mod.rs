@@ -279,12 +279,6 @@ impl Cluster {
         self.shared.own_report()
     }
 
-    /// The newest log version that every member is known to support. Unlike
-    /// [`Replicated::log_version`] it rises without a command, and falls when a member goes silent.
-    pub fn common_log_version(&self) -> LogVersion {
-        self.shared.common_log_version()
-    }
-
     /// Changes each time a report came in.
     pub fn heard(&self) -> watch::Receiver<u64> {
         self.shared.heard.subscribe()

@@ -18,7 +18,7 @@ use tokio::time::Instant;
 use super::layout::Directory;
 use super::remote::RemoteApi;
 use super::trust::Trust;
-use super::{Options, Report, SILENCE, disk};
+use super::{Options, Report, disk};
 use crate::leases::{Failed, Leases};
 use crate::macs::{Limits, Registry};
 use crate::node::{NearlyFull, Node, NodeStatus};
@@ -328,19 +328,6 @@ impl Shared {
         report.failed = self.failed.lock().clone();
         report.log_version = LogVersion::NEWEST;
         report
-    }
-
-    /// See [`super::Cluster::common_log_version`].
-    pub(super) fn common_log_version(&self) -> LogVersion {
-        let (state, me) = (self.state(), self.identity().map(|identity| identity.node));
-        let reports = self.reports.lock();
-        state.common_log_version(|member| {
-            if Some(member) == me {
-                return Some(LogVersion::NEWEST);
-            }
-            let (report, at) = reports.get(&member)?;
-            (at.elapsed() < SILENCE).then_some(report.log_version)
-        })
     }
 
     /// This has failed in this epoch, as this member knows from pulses.
