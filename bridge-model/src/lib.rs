@@ -7,6 +7,7 @@
 //! The same input gives the same output in the same order, on every host and in every test.
 #![forbid(unsafe_code)]
 
+pub mod capacity;
 pub mod compile;
 pub mod election;
 pub mod fuse;
@@ -24,6 +25,7 @@ pub mod site;
 pub mod snoop;
 pub mod text;
 pub mod topology;
+pub mod truncation;
 pub mod types;
 pub mod underlay;
 pub mod wire;

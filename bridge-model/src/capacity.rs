@@ -1,0 +1,199 @@
+//! How large a site may grow.
+//!
+//! These limits are checked before a change is proposed, never by the replicated state machine. A site
+//! that was stored under other limits therefore still opens, and may change in any way that does not
+//! take it further past one of them.
+
+mod entries;
+
+use std::collections::BTreeMap;
+
+pub use entries::check_entries;
+
+use crate::site;
+use crate::topology::{Kind, Topology};
+use crate::types::{Name, SegmentId};
+
+/// The longest site document, and the longest export of a site.
+pub const DOCUMENT_BYTES: usize = 32 << 20;
+
+/// The most keys, values and collections in a site document, and in the export of a site.
+pub const DOCUMENT_VALUES: usize = 4_000_000;
+
+/// The longest line of an export, which is one object. It keeps the answers about one object small.
+pub const OBJECT_BYTES: usize = 512 << 10;
+
+/// Room for the comments that frame the daemon's copy of the site.
+const FRAME_BYTES: usize = 256;
+
+/// The most objects of one kind.
+#[derive(Clone, Copy, Debug)]
+pub struct CountLimit {
+    /// The kind.
+    pub kind: Kind,
+    /// The most objects.
+    pub limit: usize,
+    count: fn(&Topology) -> usize,
+}
+
+impl CountLimit {
+    fn check(&self, before: &Topology, count: usize) -> Result<(), Excess> {
+        if count > self.limit.max((self.count)(before)) {
+            return Err(Excess::Count { kind: self.kind, limit: self.limit });
+        }
+        Ok(())
+    }
+}
+
+/// The limit of each kind that a site has a list of.
+pub const COUNT_LIMITS: &[CountLimit] = &[
+    CountLimit { kind: Kind::Host, limit: 10_000, count: |site| site.hosts.len() },
+    CountLimit { kind: Kind::Bridge, limit: 100_000, count: |site| site.bridges.len() },
+    CountLimit { kind: Kind::GatewayBridge, limit: 4096, count: |site| site.gateway_bridges.len() },
+    CountLimit { kind: Kind::Lag, limit: 4096, count: |site| site.lags.len() },
+    CountLimit { kind: Kind::Trunk, limit: 8192, count: |site| site.trunks.len() },
+    CountLimit { kind: Kind::VlanLink, limit: 100_000, count: |site| site.vlan_links.len() },
+    CountLimit { kind: Kind::AccessPort, limit: 200_000, count: |site| site.access_ports.len() },
+    CountLimit { kind: Kind::StaticMac, limit: 100_000, count: |site| site.static_macs.len() },
+    CountLimit { kind: Kind::TunnelZone, limit: 4096, count: |site| site.tunnel_zones.len() },
+    CountLimit { kind: Kind::Tunnel, limit: 30_000, count: |site| site.tunnels.len() },
+];
+
+/// A limit that a site would exceed.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum Excess {
+    /// Too many objects of one kind.
+    #[error(
+        "{}: a site has at most {limit}, and this one would have more: remove some, or split the site",
+        kind.collection()
+    )]
+    Count {
+        /// The kind.
+        kind: Kind,
+        /// Its limit.
+        limit: usize,
+    },
+    /// More VLAN links than tunnel headers can tell apart, which could loop frames into the fabric.
+    #[error(
+        "bridges/{bridge}: {count} VLAN links would lead into it, and a bridge with a VNI has at most \
+         {limit}: link the other VLANs to another bridge",
+        limit = SegmentId::MAX.0
+    )]
+    Links {
+        /// The bridge.
+        bridge: Name,
+        /// How many links it would have.
+        count: usize,
+    },
+    /// The export would be too long to be read back.
+    #[error(
+        "the site would take {bytes} bytes as a document, and the limit is {DOCUMENT_BYTES}: remove \
+         objects, or shorten their names and descriptions"
+    )]
+    SiteSize {
+        /// Its size.
+        bytes: usize,
+    },
+    /// The export would have too many values to be read back.
+    #[error(
+        "the site would have {values} keys and values as a document, and the limit is {DOCUMENT_VALUES}: \
+         remove objects, or shorten their lists"
+    )]
+    SiteValues {
+        /// How many, at most.
+        values: usize,
+    },
+    /// One object is too long.
+    #[error(
+        "the object that begins with `{start}` would take {bytes} bytes in a document, and the limit is \
+         {OBJECT_BYTES}: shorten its lists"
+    )]
+    ObjectSize {
+        /// Its first field, which names it.
+        start: String,
+        /// Its size.
+        bytes: usize,
+    },
+}
+
+impl Excess {
+    /// The figure that is exceeded.
+    pub fn limit(&self) -> usize {
+        match self {
+            Self::Count { limit, .. } => *limit,
+            Self::Links { .. } => SegmentId::MAX.0.into(),
+            Self::SiteSize { .. } => DOCUMENT_BYTES,
+            Self::SiteValues { .. } => DOCUMENT_VALUES,
+            Self::ObjectSize { .. } => OBJECT_BYTES,
+        }
+    }
+}
+
+/// How many objects the site's lists hold.
+pub fn object_count(site: &Topology) -> usize {
+    COUNT_LIMITS.iter().map(|kind| (kind.count)(site)).sum()
+}
+
+/// Whether the site may change from `before` to `after`.
+pub fn check(before: &Topology, after: &Topology) -> Result<(), Excess> {
+    COUNT_LIMITS.iter().try_for_each(|of| of.check(before, (of.count)(after)))?;
+    check_links(before, after)?;
+    check_size(before, after)
+}
+
+/// The part of [`check`] that makes sure that the site can be read back.
+pub fn check_size(before: &Topology, after: &Topology) -> Result<(), Excess> {
+    let yaml = site::to_yaml(after);
+    let bytes = yaml.len() + FRAME_BYTES;
+    let (values, longest) = (value_count(&yaml), longest_line(&yaml));
+    if bytes <= DOCUMENT_BYTES && values <= DOCUMENT_VALUES && longest.len() <= OBJECT_BYTES {
+        return Ok(());
+    }
+    let yaml_before = site::to_yaml(before);
+    if bytes > DOCUMENT_BYTES && yaml.len() > yaml_before.len() {
+        return Err(Excess::SiteSize { bytes });
+    }
+    if values > DOCUMENT_VALUES && values > value_count(&yaml_before) {
+        return Err(Excess::SiteValues { values });
+    }
+    if longest.len() > OBJECT_BYTES.max(longest_line(&yaml_before).len()) {
+        let start = longest.trim_start_matches([' ', '-', '{']).split(',').next();
+        let start = start.unwrap_or_default().to_owned();
+        return Err(Excess::ObjectSize { start, bytes: longest.len() });
+    }
+    Ok(())
+}
+
+/// An upper bound for an export, in which every value but the root and its first key follows one of these bytes.
+fn value_count(yaml: &str) -> usize {
+    2 + yaml.bytes().filter(|byte| matches!(byte, b'{' | b'[' | b',' | b':' | b'\n')).count()
+}
+
+fn longest_line(text: &str) -> &str {
+    text.lines().max_by_key(|line| line.len()).unwrap_or_default()
+}
+
+fn check_links(before: &Topology, after: &Topology) -> Result<(), Excess> {
+    for (bridge, count) in overfull_bridges(after) {
+        if overfull_bridges(before).get(bridge).is_none_or(|before| count > *before) {
+            return Err(Excess::Links { bridge: bridge.clone(), count });
+        }
+    }
+    Ok(())
+}
+
+/// Bridges with a VNI and more VLAN links than there are segment numbers, each with its count of links.
+fn overfull_bridges(site: &Topology) -> BTreeMap<&Name, usize> {
+    let mut counts: BTreeMap<&Name, usize> = BTreeMap::new();
+    for link in site.vlan_links.values() {
+        *counts.entry(&link.bridge).or_default() += 1;
+    }
+    counts.retain(|bridge, count| {
+        *count > SegmentId::MAX.0.into()
+            && site.bridges.get(*bridge).is_some_and(|bridge| bridge.vni.is_some())
+    });
+    counts
+}
+
+#[cfg(test)]
+mod tests;

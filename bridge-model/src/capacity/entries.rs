@@ -1,0 +1,37 @@
+//! Counts the entries of a document's lists without building them, to refuse a huge one early.
+
+use granit_parser::{Event, Parser};
+
+use super::{COUNT_LIMITS, Excess};
+use crate::topology::Topology;
+
+/// No document that is shorter can exceed a limit: an entry takes ten bytes or more.
+const SHORT_DOCUMENT_BYTES: usize = 40_000;
+
+/// Whether a list of the document has more entries than a site may have after `before`. It stops at
+/// the first entry too many, and leaves every mistake to the reader of documents.
+pub fn check_entries(before: &Topology, text: &str) -> Result<(), Excess> {
+    if text.len() < SHORT_DOCUMENT_BYTES {
+        return Ok(());
+    }
+    let mut counts = [0; COUNT_LIMITS.len()];
+    let (mut depth, mut list) = (0_usize, None);
+    let options = granit_parser::options! { emit_comments: false };
+    for (event, _) in Parser::new_from_str_with_options(text, options).map_while(Result::ok) {
+        match event {
+            Event::Scalar(key, ..) if depth == 1 => {
+                list = COUNT_LIMITS.iter().position(|of| of.kind.collection() == key);
+            }
+            Event::MappingStart(..) | Event::SequenceStart(..) => {
+                if let Some(list) = list.filter(|_| depth == 2) {
+                    counts[list] += 1;
+                    COUNT_LIMITS[list].check(before, counts[list])?;
+                }
+                depth += 1;
+            }
+            Event::MappingEnd | Event::SequenceEnd => depth = depth.saturating_sub(1),
+            _ => {}
+        }
+    }
+    Ok(())
+}

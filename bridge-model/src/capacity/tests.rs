@@ -1,0 +1,100 @@
+use super::*;
+use crate::topology::{AccessPort, Binding, Tunnel, TunnelZone};
+
+fn parse(text: &str) -> Topology {
+    site::parse("test", text).unwrap()
+}
+
+fn name(text: &str) -> Name {
+    text.parse().unwrap()
+}
+
+fn uuid(number: usize) -> Name {
+    name(&format!("{number:08x}-89ab-4def-8123-456789abcdef"))
+}
+
+fn zones(count: usize) -> Topology {
+    let mut site = parse("tunnelZones: [{name: z, kind: vxlan}]");
+    let zone = site.tunnel_zones.pop_first().unwrap().1;
+    site.tunnel_zones =
+        (0..count).map(|at| (uuid(at), TunnelZone { name: uuid(at), ..zone.clone() })).collect();
+    site
+}
+
+fn linked(count: usize, bridge: &str) -> Topology {
+    let link = |vid| format!("{{gatewayBridge: gw, vid: {vid}, bridge: web, join: true}}");
+    let links = (1..=count).map(link).collect::<Vec<_>>().join(", ");
+    parse(&format!("bridges: [{bridge}]\ngatewayBridges: [{{name: gw}}]\nvlanLinks: [{links}]"))
+}
+
+/// Tunnels that each list `bridges` bridges with the longest names.
+fn tunnels(count: usize, bridges: usize) -> Topology {
+    let mut site = parse(
+        "tunnelZones: [{name: z, kind: vxlan}]\ntunnels: [{name: t, zone: z, remote: 192.0.2.1}]",
+    );
+    let mut tunnel = site.tunnels.pop_first().unwrap().1;
+    tunnel.bridges = vec![name(&"b".repeat(Name::MAX_LEN)); bridges];
+    site.tunnels =
+        (0..count).map(|at| (uuid(at), Tunnel { name: uuid(at), ..tunnel.clone() })).collect();
+    site
+}
+
+#[test]
+fn a_count_may_reach_its_limit_and_one_past_it_may_only_shrink() {
+    let excess = Err(Excess::Count { kind: Kind::TunnelZone, limit: 4096 });
+    assert_eq!(check(&zones(0), &zones(4096)), Ok(()));
+    assert_eq!(check(&zones(4096), &zones(4097)), excess);
+    assert_eq!(check(&zones(4200), &zones(4200)), Ok(()));
+    assert_eq!(check(&zones(4200), &zones(4199)), Ok(()));
+    assert_eq!(check(&zones(4200), &zones(4201)), excess);
+}
+
+#[test]
+fn the_127th_link_is_refused_where_it_would_need_a_segment_number() {
+    let (local, spanning) = ("{name: web}", "{name: web, vni: 7}");
+    let excess = |count| Err(Excess::Links { bridge: name("web"), count });
+    assert_eq!(linked(126, spanning).segments().len(), 126);
+    assert_eq!(check(&Topology::default(), &linked(126, spanning)), Ok(()));
+    assert_eq!(check(&linked(126, spanning), &linked(127, spanning)), excess(127));
+    assert_eq!(check(&Topology::default(), &linked(200, local)), Ok(()));
+    assert_eq!(check(&linked(200, local), &linked(200, spanning)), excess(200));
+    assert_eq!(check(&linked(200, spanning), &linked(199, spanning)), Ok(()));
+}
+
+#[test]
+fn an_object_that_is_too_long_is_named() {
+    assert_eq!(check(&Topology::default(), &tunnels(1, 8000)), Ok(()));
+    let excess = check(&Topology::default(), &tunnels(1, 8100)).unwrap_err();
+    assert!(excess.to_string().contains(uuid(0).as_str()), "{excess}");
+    assert_eq!(check(&tunnels(1, 8200), &tunnels(1, 8100)), Ok(()));
+}
+
+#[test]
+fn a_site_that_could_not_be_read_back_may_only_shrink() {
+    let (large, larger) = (tunnels(65, 8000), tunnels(66, 8000));
+    assert!(matches!(check(&Topology::default(), &large), Err(Excess::SiteSize { .. })));
+    assert_eq!(check(&larger, &large), Ok(()));
+}
+
+#[test]
+fn a_hundred_thousand_ports_with_uuids_for_all_names_fit() {
+    let binding = Binding { host: uuid(2), interface: uuid(3) };
+    let mut site = Topology::default();
+    site.access_ports.insert(uuid(0), AccessPort::new(uuid(0), uuid(1), Some(binding)));
+    let ports = COUNT_LIMITS.iter().find(|of| of.kind == Kind::AccessPort).unwrap();
+
+    assert!(site::to_yaml(&site).len() * 100_000 < DOCUMENT_BYTES * 3 / 4);
+    assert!(ports.limit >= 100_000);
+}
+
+#[test]
+fn a_list_that_is_too_long_is_refused_before_the_rest_of_the_document_is_read() {
+    let document = |count| {
+        let zones = "  - {name: z, hosts: [a, b], bfd: {multiplier: 3}}\n".repeat(count);
+        format!("hosts: [{{name: a}}]\ntunnelZones:\n{zones}  - ] not YAML")
+    };
+    let excess = Err(Excess::Count { kind: Kind::TunnelZone, limit: 4096 });
+    assert_eq!(check_entries(&zones(0), &document(4096)), Ok(()));
+    assert_eq!(check_entries(&zones(0), &document(4097)), excess);
+    assert_eq!(check_entries(&zones(4200), &document(4200)), Ok(()));
+}
