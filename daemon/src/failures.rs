@@ -12,6 +12,7 @@ pub fn compile(error: &CompileError) -> Failure {
     let reason = match error {
         CompileError::TooManyTransparentBridges { .. }
         | CompileError::FidsExhausted { .. }
+        | CompileError::TooManyMembers { .. }
         | CompileError::MembersExhausted { .. }
         | CompileError::TooManyPorts { .. } => ErrorReason::LimitExceeded,
     };

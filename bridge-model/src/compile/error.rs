@@ -4,7 +4,7 @@
 use std::fmt;
 
 use crate::topology::{ObjectRef, VlanSet};
-use crate::types::Name;
+use crate::types::{MemberId, Name};
 
 /// The topology asks for what this host or this release cannot do.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -34,8 +34,21 @@ pub enum CompileError {
     },
     /// More places in one bridge than numbers.
     #[error(
-        "{owner}: a bridge reaches at most 4095 places on one host, and {retired} of them still \
-         wait for a sweep after a flush; try again when it is over, or move ports elsewhere"
+        "{owner}: it would have {count} ports, VLANs of trunks and tunnel peers on this host, and a \
+         bridge has at most {limit}: split the bridge",
+        limit = MemberId::MAX.0
+    )]
+    TooManyMembers {
+        /// The bridge or gateway bridge.
+        owner: Name,
+        /// How many places it would have.
+        count: usize,
+    },
+    /// The places of one bridge would fit, if the numbers of flushed ones were free already.
+    #[error(
+        "{owner}: a bridge has at most {limit} ports, VLANs of trunks and tunnel peers on one host, and \
+         {retired} that were flushed or removed count until their MACs are swept: try again in a moment",
+        limit = MemberId::MAX.0
     )]
     MembersExhausted {
         /// The bridge or gateway bridge.

@@ -363,6 +363,10 @@ impl Numbering {
             };
             let known = self.fids.get_mut(&fid).filter(|known| !known.has(places, &port));
             let Some(numbered) = known else { continue };
+            if places.len() > usize::from(MemberId::MAX.0) {
+                let (owner, count) = (domain.owner().clone(), places.len());
+                return Err(CompileError::TooManyMembers { owner, count });
+            }
             numbered.retire_members(|place| !places.contains_key(place));
             let numbered = Arc::make_mut(numbered);
             for place in places.keys() {
