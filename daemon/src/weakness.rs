@@ -75,7 +75,8 @@ impl Weakness {
 
 /// What has stopped, and what would. Nothing would of a host that is alone: it has no other to fail over to.
 pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
-    let waiting = state.waiting(|host| !missing.gone.contains(host), &missing.stranded);
+    let mut waiting = state.waiting(|host| !missing.gone.contains(host), &missing.stranded);
+    waiting.extend(state.waiting_after_restore());
     let lost_guards = lost_guards(state, &missing.gone);
     let gateways = state.members.iter().filter(|member| member.role == MemberRole::Gateway);
     if gateways.count() < 2 {

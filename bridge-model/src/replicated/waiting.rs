@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 
-use super::{MemberRole, NodeId, Replicated};
+use super::{Cause, MemberRole, NodeId, Replicated};
 use crate::compile::forwarders;
 use crate::right::{Rights, Term};
 use crate::topology::VlanSet;
@@ -56,10 +56,30 @@ impl Replicated {
         is_there: impl Fn(&Name) -> bool,
         stranded: &BTreeSet<(NodeId, u16)>,
     ) -> Vec<Waiting> {
-        // Members have keys from `sluice cluster init` on.
-        if self.members.iter().all(|member| member.key == [0; 32]) {
-            return Vec::new();
+        if self.is_standalone() { Vec::new() } else { self.unforwarded(is_there, stranded) }
+    }
+
+    /// What waits on a standalone host whose site was restored: a snapshot brings the hosts of a cluster, and not
+    /// its members.
+    pub fn waiting_after_restore(&self) -> Vec<Waiting> {
+        let is_restored = || self.history.records().any(|record| record.cause == Cause::Restored);
+        if self.is_standalone() && is_restored() {
+            self.unforwarded(|_| true, &BTreeSet::new())
+        } else {
+            Vec::new()
         }
+    }
+
+    /// Members have keys from `sluice cluster init` on.
+    fn is_standalone(&self) -> bool {
+        self.members.iter().all(|member| member.key == [0; 32])
+    }
+
+    fn unforwarded(
+        &self,
+        is_there: impl Fn(&Name) -> bool,
+        stranded: &BTreeSet<(NodeId, u16)>,
+    ) -> Vec<Waiting> {
         let works = |host: &Name| {
             let member = self.members.by_name(host);
             member.is_some_and(|member| member.role == MemberRole::Gateway) && is_there(host)
