@@ -9,6 +9,7 @@
 
 pub(crate) mod contact;
 mod election;
+mod entry_size;
 mod handler;
 mod hashes;
 mod lead;

@@ -13,6 +13,7 @@ use proto::v1::ErrorReason;
 use tokio::time::Instant;
 
 use super::Proposed;
+use super::entry_size::EntrySize;
 use super::shared::Shared;
 use crate::raft::network::LinkError;
 use crate::raft::{Applied, Payload};
@@ -36,8 +37,10 @@ impl Shared {
         author: Author,
         request: Option<RequestId>,
     ) -> Result<Proposed, Failure> {
-        let deadline = Instant::now() + self.timing.patience;
         let command = Command { at: WallTime(0), author, request, action };
+        let size = EntrySize::of(&command);
+        self.check_entry_size(size).await?;
+        let deadline = Instant::now() + self.timing.patience + size.extra_time();
         let mut lost = false;
         loop {
             if let Some(failure) = self.unusable() {
@@ -92,6 +95,8 @@ impl Shared {
             Ok(guard) => guard,
             Err(attempt) => return attempt,
         };
+        // A member that forwarded it waits that much longer too.
+        let deadline = deadline + EntrySize::of(&command).extra_time();
         let written = self.raft.client_write(Payload(Arc::new(command)));
         match tokio::time::timeout_at(deadline, written).await {
             Ok(Ok(response)) => match response.data {
@@ -135,7 +140,8 @@ impl Shared {
         let mut limit = deadline.saturating_duration_since(Instant::now());
         if command.request.is_some() {
             // It may be repeated: better soon, to a new leader.
-            limit = limit.min(self.timing.election_max * 2 + Duration::from_millis(500));
+            let election = self.timing.election_max * 2 + Duration::from_millis(500);
+            limit = limit.min(election + EntrySize::of(command).extra_time());
         }
         let message =
             peer_request::Message::Propose(ProposeRequest { command: Some(command.into()) });

@@ -15,8 +15,11 @@ use std::time::Duration;
 use bridge_model::replicated::NodeId;
 use proto::cluster::{PeerRequest, PeerResponse};
 
-/// The largest message between members, in octets.
-pub const MESSAGE_OCTETS: usize = 16 << 20;
+/// The largest log entry. It holds any site that is within the limits of a site.
+pub const ENTRY_BYTES: usize = 64 << 20;
+
+/// The largest message between members, in octets: the answer to an entry has each object before and after.
+pub const MESSAGE_OCTETS: usize = 3 * ENTRY_BYTES;
 
 /// A member to call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]

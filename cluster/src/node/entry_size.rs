@@ -1,0 +1,62 @@
+//! Keeps entries out of the log that some member could not receive, which would block all later ones.
+
+use std::time::Duration;
+
+use bridge_model::replicated::{Action, Command, LogVersion};
+use prost::Message as _;
+use proto::failure::Failure;
+use proto::v1::ErrorReason;
+
+use super::shared::Shared;
+use crate::transport::ENTRY_BYTES;
+
+/// What release 0.1.0 receives, less room for the message around the entry.
+const V1_ENTRY_BYTES: usize = 15 << 20;
+
+/// How fast an entry is replicated, stored and applied at the least.
+const BYTES_PER_SECOND: usize = 1 << 20;
+
+/// The encoded size of a command; 0 for those that are always small.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct EntrySize(usize);
+
+impl EntrySize {
+    pub(super) fn of(command: &Command) -> Self {
+        Self(match command.action {
+            Action::Change(_) | Action::Restore(_) => {
+                proto::cluster::Command::from(command).encoded_len()
+            }
+            _ => 0,
+        })
+    }
+
+    /// How much longer than a small one it may take.
+    pub(super) const fn extra_time(self) -> Duration {
+        Duration::from_secs((self.0 / BYTES_PER_SECOND) as u64)
+    }
+}
+
+impl Shared {
+    /// Whether every member can receive an entry of this size.
+    pub(super) async fn check_entry_size(
+        &self,
+        EntrySize(bytes): EntrySize,
+    ) -> Result<(), Failure> {
+        let too_large = |limit: usize, condition: &str| {
+            let message = format!(
+                "the change takes {bytes} bytes in the cluster's log, and the limit is {limit}{condition}: \
+                 apply it in several parts, without --prune"
+            );
+            Failure::new(ErrorReason::LimitExceeded, message).with("limit", &limit)
+        };
+        if bytes > ENTRY_BYTES {
+            return Err(too_large(ENTRY_BYTES, ""));
+        }
+        // The entry itself needs no newer version, so members can still be downgraded afterwards.
+        if bytes > V1_ENTRY_BYTES && self.state().log_version < LogVersion::V2 {
+            let condition = " while a member runs release 0.1.0 or does not answer";
+            self.survey(LogVersion::V2).await.map_err(|_| too_large(V1_ENTRY_BYTES, condition))?;
+        }
+        Ok(())
+    }
+}
