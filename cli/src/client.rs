@@ -27,7 +27,7 @@ use crate::failure::Failure;
 /// Where the daemon of this host listens.
 pub(crate) const DEFAULT_ENDPOINT: &str = "unix:/run/sluice/sluiced.sock";
 
-/// The largest answer that is accepted: a site document of 8 MiB with room to spare.
+/// The largest answer that is accepted: the longest that a daemon sends.
 const MESSAGE_OCTETS_MAX: usize = 64 << 20;
 
 /// How TLS begins to say that it does not believe the other side's certificate.

@@ -8,6 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
+use bridge_model::capacity;
 use bridge_model::compile::LagTable;
 use bridge_model::lacp::{Data, Hold};
 use bridge_model::replicated::{
@@ -230,12 +231,27 @@ impl Agent {
     /// The site file was edited while this host was down. A host alone takes it for what it is: the
     /// administrator's word. In a cluster of several the others have gone on, so the edit stays
     /// where it is until somebody loads it. True if the site has changed because of it.
-    async fn offer_file(&self, state: &Replicated) -> bool {
-        if state.members.iter().count() > 1 {
-            return false;
-        }
-        let Ok((site, text)) = read_site(self.local.files()) else { return false };
-        if site == *state.topology {
+    async fn offer_file(&self, state: &Arc<Replicated>) -> bool {
+        let is_alone = state.members.iter().count() <= 1;
+        // What an edit would destroy cannot be told from a state that lacks the last entries of the log.
+        let state = if is_alone && Some(state.revision) < self.local.files().noted_revision() {
+            self.cluster.read().await.unwrap_or_else(|_| Arc::clone(state))
+        } else {
+            Arc::clone(state)
+        };
+        let checked = read_site(self.local.files(), &state.topology).and_then(|(site, text)| {
+            let fits = capacity::check(&state.topology, &site);
+            fits.map(|()| (site, text)).map_err(|excess| cluster::api::exceeded(&excess))
+        });
+        let (site, text) = match checked {
+            Ok(read) => read,
+            Err(failure) if failure.reason == ErrorReason::SiteFileMissing => return false,
+            Err(failure) => {
+                self.control.file_refused(failure.message);
+                return false;
+            }
+        };
+        if !is_alone || site == *state.topology {
             return false;
         }
         cluster::api::LocalHost::offer_text(&*self.local, &site, text);

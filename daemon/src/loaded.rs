@@ -3,21 +3,22 @@
 use std::path::Path;
 
 use bridge_model::compile::{Compiled, HostView, Numbering, compile};
-use bridge_model::site;
 use bridge_model::topology::Topology;
+use bridge_model::truncation::{self, Tolerance, Truncation};
 use bridge_model::types::Revision;
+use bridge_model::{capacity, site};
 
 use crate::exit::{Ending, Exit};
 use crate::failures;
 use crate::shared::FileState;
-use crate::store::{CLUSTER_FOLDER, Fingerprint, ReadError, SiteStore};
+use crate::store::{CLUSTER_FOLDER, Fingerprint, ReadError, SiteStore, heading_of};
 
 /// The site as the site file has it.
 #[derive(Debug)]
 pub struct Loaded {
     /// Its objects.
     pub topology: Topology,
-    /// Of the file, if it is in force.
+    /// Of the file, unless it is missing or refused.
     pub fingerprint: Option<Fingerprint>,
     /// The revision that the file is a copy of; `None` if it is not a copy.
     pub revision: Option<Revision>,
@@ -43,12 +44,40 @@ impl Loaded {
             }
             Err(why) => return Err(Ending::new(Exit::Error, &why)),
         };
-        let topology = match site::parse(&store.path().display().to_string(), &text) {
+        let name = store.path().display().to_string();
+        let fingerprint = Fingerprint::of(&text);
+        let revision = store.revision_of(fingerprint);
+        let is_last_copy = revision.is_some() && revision == store.noted_revision();
+        match Truncation::of(&text).filter(|_| !is_last_copy) {
+            // Without a store, an empty file is how a new host begins.
+            Some(found) if found == Truncation::NoEndMarker || found.is_empty() && has_store => {
+                let why = cluster::api::truncated(&name, &found, Tolerance::OneObject);
+                return Self::refused(&why, has_store);
+            }
+            found
+                if has_store
+                    && revision.is_none()
+                    && (found.is_some() || may_be_cut(store, &text)) =>
+            {
+                // Only the store can tell what loading it would lose: the agent decides.
+                let fingerprint = Some(fingerprint);
+                return Ok(Self { fingerprint, ..Self::none(FileState::Edited, has_store) });
+            }
+            _ => {}
+        }
+        let topology = match site::parse(&name, &text) {
             Ok(topology) => topology,
             Err(errors) => return Self::refused(&errors, has_store),
         };
-        let fingerprint = Fingerprint::of(&text);
-        let revision = store.revision_of(fingerprint);
+        if is_last_copy {
+            store.remember(&text);
+        } else if !has_store {
+            // It becomes the first revision. A copy of a stored site may be past limits that came later.
+            let check =
+                if heading_of(&text).is_some() { capacity::check_size } else { capacity::check };
+            check(&Topology::default(), &topology)
+                .map_err(|excess| Ending::new(Exit::Invalid, &format!("{name}: {excess}")))?;
+        }
         let (fingerprint, file) = (Some(fingerprint), FileState::InForce);
         Ok(Self { topology, fingerprint, revision, file, has_store })
     }
@@ -89,4 +118,10 @@ impl Loaded {
         let topology = Topology::default();
         Self { topology, fingerprint: None, revision: None, file, has_store }
     }
+}
+
+/// Whether `text` may be the beginning of what the site file held before.
+fn may_be_cut(store: &SiteStore, text: &str) -> bool {
+    let is_prefix = || store.document_before(text).is_some_and(|last| last.starts_with(text));
+    !truncation::ends_with_marker(text) && (heading_of(text).is_some() || is_prefix())
 }

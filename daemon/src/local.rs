@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::site;
 use bridge_model::topology::Topology;
+use bridge_model::truncation::{Baseline, Tolerance};
 use bridge_model::types::{Name, Revision};
 use cluster::api::LocalHost;
 use parking_lot::Mutex;
@@ -55,13 +55,14 @@ impl Local {
 /// The site file, read and parsed now.
 ///
 /// # Errors
-/// It cannot be read, or has mistakes.
-pub fn read_site(files: &SiteStore) -> Result<(Topology, String), Failure> {
+/// It cannot be read, has mistakes, or looks like an accident that would destroy part of `current`.
+pub fn read_site(files: &SiteStore, current: &Topology) -> Result<(Topology, String), Failure> {
     let text = files.read().map_err(|error| failures::read(&error))?;
-    let name = files.path().display().to_string();
-    let topology =
-        site::parse(&name, &text).map_err(|errors| cluster::api::site_mistakes(&errors))?;
-    Ok((topology, text))
+    let last = files.document_before(&text);
+    let baseline =
+        Baseline { site: current, last_document: last.as_deref(), tolerance: Tolerance::OneObject };
+    let site = cluster::api::read_whole(&files.path().display().to_string(), &text, &baseline)?;
+    Ok((site, text))
 }
 
 #[tonic::async_trait]
@@ -72,6 +73,10 @@ impl LocalHost for Local {
     }
 
     fn offer_text(&self, site: &Topology, text: String) {
+        let running = Arc::clone(&self.shared.site().topology);
+        if *running == *site {
+            self.control.same_site(running, text.clone());
+        }
         *self.offered.lock() = Some((site.clone(), text));
     }
 
@@ -81,10 +86,10 @@ impl LocalHost for Local {
         tokio::time::timeout(limit, reached).await.is_ok_and(|reached| reached.is_ok())
     }
 
-    async fn site_file(&self) -> Result<(Topology, String), Failure> {
+    async fn site_file(&self, current: Arc<Topology>) -> Result<(Topology, String), Failure> {
         let files = self.files.clone();
         // A large file takes a while, and other requests are not to wait for it.
-        let read = tokio::task::spawn_blocking(move || read_site(&files));
+        let read = tokio::task::spawn_blocking(move || read_site(&files, &current));
         let read =
             read.await.map_err(|error| Failure::new(ErrorReason::Internal, error.to_string()));
         let read = read.flatten();
@@ -96,6 +101,20 @@ impl LocalHost for Local {
             Err(_) => {}
         }
         read
+    }
+
+    fn document_before(&self, text: &str) -> Option<String> {
+        self.files.document_before(text)
+    }
+
+    async fn site_file_note(&self, text: Option<&str>) -> Option<String> {
+        let (files, text) = (self.files.clone(), text.unwrap_or_default().to_owned());
+        let backup =
+            tokio::task::spawn_blocking(move || files.planned_backup(&text)).await.ok()??;
+        let (path, backup) = (self.files.path().display(), backup.display());
+        Some(format!(
+            "this change rewrites {path}: the old file, with its comments, is kept as {backup}"
+        ))
     }
 
     fn site_file_revision(&self, text: &str) -> Option<Revision> {

@@ -162,7 +162,7 @@ impl LocalHost for RefusingHost {
         true
     }
 
-    async fn site_file(&self) -> Result<(Topology, String), Failure> {
+    async fn site_file(&self, _current: Arc<Topology>) -> Result<(Topology, String), Failure> {
         Err(Failure::new(ErrorReason::SiteFileMissing, REFUSAL))
     }
 

@@ -9,6 +9,7 @@
 
 pub mod failure;
 pub mod field;
+pub mod limits;
 pub mod messages;
 pub mod replicated;
 pub mod resource;

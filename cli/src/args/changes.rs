@@ -25,6 +25,9 @@ pub(crate) struct Apply {
     /// Remove objects that the document does not name
     #[arg(long)]
     pub(crate) prune: bool,
+    /// How much may be removed without a question.
+    #[command(flatten)]
+    pub(crate) consent: Consent,
     /// Show the plan; change nothing
     #[arg(long)]
     pub(crate) dry_run: bool,
@@ -37,6 +40,17 @@ pub(crate) struct Apply {
     /// Undo the change after this time unless `sluice confirm` says to keep it, for example 5m
     #[arg(long, value_parser = timeout, value_name = "TIME", conflicts_with = "dry_run")]
     pub(crate) confirm: Option<Duration>,
+}
+
+/// What `apply --prune` may do that it otherwise refuses or asks about.
+#[derive(Debug, Args)]
+pub(crate) struct Consent {
+    /// With --prune: let an empty document remove every object
+    #[arg(long, requires = "prune")]
+    pub(crate) allow_empty: bool,
+    /// Do not ask before --prune removes much
+    #[arg(short, long)]
+    pub(crate) yes: bool,
 }
 
 /// Arguments of `delete`.

@@ -1,5 +1,7 @@
 //! `sluice apply`, `diff` and `export`: the site as a document.
 
+mod prune;
+
 use std::fmt::Write as _;
 use std::io::Write;
 
@@ -32,6 +34,7 @@ pub(super) async fn apply<W: Write>(
         expected_revision: given.expected_revision.unwrap_or(0),
         request_id: String::new(),
         confirm_timeout: None,
+        allow_empty: given.consent.allow_empty,
     };
     let plan = call(client, &document, "apply", request.clone()).await?;
     if given.dry_run {
@@ -42,6 +45,9 @@ pub(super) async fn apply<W: Write>(
     }
     if out.format.is_text() {
         out.raw(&plan_text(&plan, &document, out.colour))?;
+    }
+    if given.prune && !given.consent.yes {
+        prune::ask_if_much(&plan, &document)?;
     }
     let id = request::id(&given.request, given.dry_run)?;
     // The plan that was shown is the one that is carried out, or none.
@@ -82,6 +88,8 @@ pub(super) async fn diff<W: Write>(
         expected_revision: 0,
         request_id: String::new(),
         confirm_timeout: None,
+        // A comparison destroys nothing.
+        allow_empty: true,
     };
     let plan = call(client, &document, "compare", request).await?;
     let text = plan_text(&plan, &document, out.colour);
@@ -128,13 +136,23 @@ async fn call(
 ) -> Result<ApplyResponse, Failure> {
     let prune = request.prune;
     let mut config = client.config();
+    let request = request::with_long_answer(request);
     let answer = client.call(&format!("{verb} {}", document.name), config.apply(request)).await;
     match answer {
-        Err(failure) if failure.reason() == Some(ErrorReason::SiteInvalid) => {
+        Err(failure)
+            if failure.reason() == Some(ErrorReason::SiteInvalid) && !is_truncation(&failure) =>
+        {
             Err(mistakes(client, document, prune).await.unwrap_or(failure))
         }
         other => other,
     }
+}
+
+/// The daemon takes the document for empty or cut off, which explains whatever mistakes it has.
+fn is_truncation(failure: &Failure) -> bool {
+    let Failure::Api { status, .. } = failure else { return false };
+    proto::failure::Failure::from_status(status)
+        .is_some_and(|failure| failure.metadata.contains_key("truncation"))
 }
 
 /// The mistakes that this program finds in the document, laid over the site of the daemon; nothing if
@@ -162,16 +180,25 @@ fn plan_text(plan: &ApplyResponse, document: &Document, colour: Colour) -> Strin
         let why = if holds_nothing { "the document holds no object" } else { "no differences" };
         return format!("{why}: the site is at revision {}\n", plan.revision);
     }
-    let count =
-        |kind| plan.differences.iter().filter(|difference| difference.kind() == kind).count();
     let text = format!(
         "revision {}: {} to add, {} to change, {} to remove\n",
         plan.revision,
-        count(Kind::Added),
-        count(Kind::Changed),
-        count(Kind::Removed)
+        count(plan, Kind::Added),
+        count(plan, Kind::Changed),
+        count(plan, Kind::Removed)
     );
     text + &differences_text(&plan.differences, &plan.notes, colour)
+}
+
+/// How many differences of a kind the plan has, listed or not.
+fn count(plan: &ApplyResponse, kind: Kind) -> usize {
+    let omitted = plan.omitted.as_ref().map_or(0, |omitted| match kind {
+        Kind::Added => omitted.added,
+        Kind::Changed => omitted.changed,
+        Kind::Removed => omitted.removed,
+        Kind::Unspecified => 0,
+    });
+    plan.differences.iter().filter(|found| found.kind() == kind).count() + omitted as usize
 }
 
 /// One line for each difference and note.

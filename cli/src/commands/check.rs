@@ -5,9 +5,11 @@ use std::fmt::Write as _;
 use std::io::Write;
 use std::path::Path;
 
+use bridge_model::capacity::{self, Excess};
 use bridge_model::lint::{self, Line, Warning};
 use bridge_model::site::{self, SiteErrors};
 use bridge_model::topology::{Kind, Prune, Topology};
+use bridge_model::truncation::Truncation;
 use serde::Serialize;
 
 use super::{Document, host};
@@ -62,8 +64,21 @@ fn check_file<W: Write>(
     base: Option<&Path>,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
+    let is_whole = base.is_none();
     let base = base.map_or_else(|| Ok(Topology::default()), read_base)?;
     let document = Document::read(file)?;
+    // A part of a site removes nothing, wherever it was cut. Mistakes say more than a mere suspicion.
+    let truncation = Truncation::of(&document.text).filter(|found| match found {
+        Truncation::NoLastValue { .. } => is_whole && site::parse("", &document.text).is_ok(),
+        _ => is_whole || found.is_empty(),
+    });
+    if let Some(found) = truncation {
+        let message = format!("the document {found}");
+        return refuse(document.name, whole_mistake(found.code(), message, found.help()), out);
+    }
+    if let Err(excess) = capacity::check_entries(&base, &document.text) {
+        return refuse(document.name, over_limit(&excess), out);
+    }
     match site::parse_over(&document.name, &document.text, &base) {
         // People read mistakes on stderr with the lines they are in; programs get them as data.
         Err(errors) if out.format.is_text() => {
@@ -71,28 +86,18 @@ fn check_file<W: Write>(
                 && errors.iter().any(|error| error.code == "missing_reference");
             Err(Failure::Site(shown_with(is_part.then_some(PART_HINT), &errors)))
         }
-        Err(errors) => {
-            let verdict = Verdict {
-                file: document.name,
-                valid: false,
-                objects: BTreeMap::new(),
-                errors: errors.iter().map(mistake).collect(),
-                problems: Vec::new(),
-            };
-            let names = verdict.errors.iter().map(|error| error.code.to_owned()).collect();
-            out.report(&Report { value: &verdict, names, text: String::new() })?;
-            Ok(Exit::Invalid)
-        }
+        Err(errors) => report_invalid(document.name, errors.iter().map(mistake).collect(), out),
         Ok(topology) => {
+            let merged = base.merge(&topology, Prune::Keep);
+            if let Err(excess) = capacity::check(&base, &merged) {
+                return refuse(document.name, over_limit(&excess), out);
+            }
             let verdict = Verdict {
                 file: document.name,
                 valid: true,
                 objects: counts(&topology),
                 errors: Vec::new(),
-                problems: lint::warnings(&base.merge(&topology, Prune::Keep))
-                    .iter()
-                    .map(advice)
-                    .collect(),
+                problems: lint::warnings(&merged).iter().map(advice).collect(),
             };
             let names = verdict.problems.iter().map(|advice| advice.object.clone()).collect();
             let text = text(&verdict, out.colour);
@@ -100,6 +105,35 @@ fn check_file<W: Write>(
             Ok(if verdict.problems.is_empty() { Exit::Ok } else { Exit::Problems })
         }
     }
+}
+
+/// Reports a mistake that has no place in the document.
+fn refuse<W: Write>(file: String, mistake: Mistake, out: &mut Output<W>) -> Result<Exit, Failure> {
+    if out.format.is_text() {
+        let Mistake { code, message, help, .. } = mistake;
+        return Err(Failure::Site(format!("{file}: {message} [{code}]\n  help: {help}")));
+    }
+    report_invalid(file, vec![mistake], out)
+}
+
+fn report_invalid<W: Write>(
+    file: String,
+    errors: Vec<Mistake>,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let names = errors.iter().map(|error| error.code.to_owned()).collect();
+    let verdict =
+        Verdict { file, valid: false, objects: BTreeMap::new(), errors, problems: Vec::new() };
+    out.report(&Report { value: &verdict, names, text: String::new() })?;
+    Ok(Exit::Invalid)
+}
+
+fn whole_mistake(code: &'static str, message: String, help: &str) -> Mistake {
+    Mistake { line: 1, column: 1, code, message, help: help.to_owned() }
+}
+
+fn over_limit(excess: &Excess) -> Mistake {
+    whole_mistake("limit_exceeded", excess.to_string(), "docs/ops/limits.md lists all limits")
 }
 
 fn read_base(path: &Path) -> Result<Topology, Failure> {

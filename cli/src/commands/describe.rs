@@ -76,7 +76,7 @@ async fn port(client: &Client, kind: Kind, name: &str) -> Result<Option<Port>, F
         return Ok(None);
     }
     let mut state = client.state();
-    let request = ListPortsRequest { port: name.to_owned(), with_vlans: false };
+    let request = ListPortsRequest { port: name.to_owned(), ..Default::default() };
     let answer = client.call("read the port", state.list_ports(request)).await;
     match answer {
         Ok(answer) => Ok(answer.ports.into_iter().find(|port| port.name == name)),

@@ -31,6 +31,7 @@ pub(super) async fn history<W: Write>(
         object: given.object.clone().unwrap_or_default(),
     };
     let mut config = client.config();
+    let request = request::with_long_answer(request);
     let answer = client.call("read the history", config.list_revisions(request)).await?;
     let names = answer.revisions.iter().map(|record| record.revision.to_string()).collect();
     let wide = out.format == Format::Wide;
@@ -54,13 +55,15 @@ fn shortened(text: &str) -> String {
 fn cells(record: &RevisionRecord, wide: bool) -> Vec<String> {
     const SHOWN: usize = 2;
     let all: Vec<_> = record.differences.iter().map(|found| found.text.as_str()).collect();
-    let changes = if wide {
-        all.join("; ")
+    let shown: Vec<String> = if wide {
+        all.iter().map(|text| (*text).to_owned()).collect()
     } else {
-        let shown: Vec<String> = all.iter().take(SHOWN).map(|text| shortened(text)).collect();
-        let rest = all.len().saturating_sub(SHOWN);
-        shown.join("; ") + &if rest == 0 { String::new() } else { format!(" +{rest}") }
+        all.iter().take(SHOWN).map(|text| shortened(text)).collect()
     };
+    let omitted =
+        record.omitted.as_ref().map_or(0, |rest| rest.added + rest.changed + rest.removed);
+    let rest = all.len() - shown.len() + omitted as usize;
+    let changes = shown.join("; ") + &if rest == 0 { String::new() } else { format!(" +{rest}") };
     vec![
         record.revision.to_string(),
         record.time.as_ref().map(moment).unwrap_or_default(),
@@ -97,7 +100,8 @@ pub(super) async fn rollback<W: Write>(
         expected_revision: 0,
     };
     let mut config = client.config();
-    let answer = client.call("roll back", config.rollback(request)).await;
+    let answer =
+        client.call("roll back", config.rollback(request::with_long_answer(request))).await;
     let answer = answer.map_err(|failure| failure.with_request(id))?;
     finish(&answer, given.dry_run, out)
 }
@@ -124,7 +128,8 @@ pub(super) async fn delete<W: Write>(
         expected_revision: 0,
     };
     let mut config = client.config();
-    let answer = client.call("delete", config.batch_change(request)).await;
+    let answer =
+        client.call("delete", config.batch_change(request::with_long_answer(request))).await;
     let answer = answer.map_err(|failure| failure.with_request(id))?;
     finish(&answer, given.dry_run, out)
 }

@@ -38,7 +38,8 @@ pub(super) async fn run<W: Write>(
         out.report(&Report { value: &answer, names, text })?;
     } else {
         let only = given.port.clone().unwrap_or_default();
-        let request = ListPortsRequest { port: only.clone(), with_vlans: given.vlans };
+        let request =
+            ListPortsRequest { port: only.clone(), with_vlans: given.vlans, ..Default::default() };
         let answer = client.call("list the ports", state.list_ports(request)).await?;
         if answer.ports.is_empty() && !only.is_empty() {
             return Err(Failure::NotFound {

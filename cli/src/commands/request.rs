@@ -1,8 +1,11 @@
-//! Ids of requests: a change that is repeated with the same id is made once.
+//! What goes with a request: the id by which a repeated change is made once, and the size of its answer.
 
 use std::fmt::Write as _;
 use std::io::Read as _;
 use std::path::PathBuf;
+
+use proto::limits::{ANSWER_BYTES_HEADER, LARGEST_ANSWER_BYTES};
+use tonic::Request;
 
 use crate::args::RequestId;
 use crate::failure::Failure;
@@ -10,6 +13,13 @@ use crate::failure::Failure;
 /// The id that was given, or a new one; none for a plan, which changes nothing.
 pub(super) fn id(given: &RequestId, dry_run: bool) -> Result<String, Failure> {
     if dry_run { Ok(String::new()) } else { given.request_id.clone().map_or_else(random, Ok) }
+}
+
+/// A request whose answer may list as many differences as this program can receive.
+pub(super) fn with_long_answer<T>(message: T) -> Request<T> {
+    let mut request = Request::new(message);
+    request.metadata_mut().insert(ANSWER_BYTES_HEADER, LARGEST_ANSWER_BYTES.into());
+    request
 }
 
 /// A random UUID (RFC 9562, version 4).

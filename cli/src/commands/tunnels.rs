@@ -19,7 +19,7 @@ pub(super) async fn run<W: Write>(
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let wide = out.format == Format::Wide;
-    let request = ListTunnelsRequest { peer: given.peer.unwrap_or_default() };
+    let request = ListTunnelsRequest { peer: given.peer.unwrap_or_default(), ..Default::default() };
     let mut state = client.state();
     let answer = client.call("list the tunnels", state.list_tunnels(request)).await?;
     let names = answer.peers.iter().map(|peer| peer.name.clone()).collect();

@@ -127,6 +127,7 @@ pub(crate) fn revisions() -> ListRevisionsResponse {
         target,
         differences: objects.iter().map(|object| added(object)).collect(),
         confirm_deadline: None,
+        omitted: None,
     };
     let many = ["bridges/a", "bridges/b", "bridges/c"];
     let trial = RevisionRecord {

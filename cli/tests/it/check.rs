@@ -34,7 +34,23 @@ fn check(name: &str, document: &str, code: i32) {
 #[test]
 fn a_sound_document_is_summed_up() {
     check("check-sound", SOUND, 0);
-    check("check-empty", "", 0);
+}
+
+#[test]
+fn a_document_that_is_empty_or_cut_off_is_not_valid() {
+    check("check-empty", "", 5);
+    let cases = [
+        ("# to be filled in\n", 5, "is empty except for comments"),
+        ("hosts: [{name: gw-a}]\nbridges:\n", 5, "looks cut off: it ends in line 2"),
+        ("{}\n", 0, "it holds no object"),
+    ];
+    for (document, code, says) in cases {
+        let mut command = command();
+        command.args(["check", "-f", "-"]);
+        let outcome = finish(command, document);
+        assert_eq!(outcome.code, code, "{outcome:?}");
+        assert!(outcome.stdout.contains(says) || outcome.stderr.contains(says), "{outcome:?}");
+    }
 }
 
 #[test]

@@ -260,7 +260,7 @@ fn a_document_that_cannot_be_read_is_named_with_what_is_wrong() {
             ("/nonexistent/site.yaml", 3, "check the path given with -f"),
             ("/", 1, "a site is one document"),
             (binary.as_str(), 5, "octet 7 is not UTF-8"),
-            ("/dev/zero", 5, "is longer than 8.0 MiB"),
+            ("/dev/zero", 5, "is longer than 32.0 MiB"),
         ] {
             let outcome = daemon.run(&[command, "-f", file]);
             assert_eq!(outcome.code, code, "{command} {file}: {}", outcome.stderr);

@@ -201,6 +201,15 @@ impl GatewayConfig for Api {
         Ok(Response::new(ExportResponse { revision: 57, document: canned::SITE.to_owned() }))
     }
 
+    type ExportStreamStream = tokio_stream::Once<Result<ExportResponse, RpcStatus>>;
+
+    async fn export_stream(
+        &self,
+        request: Request<ExportRequest>,
+    ) -> Answer<Self::ExportStreamStream> {
+        Ok(self.export(request).await?.map(|whole| tokio_stream::once(Ok(whole))))
+    }
+
     async fn get_resource(&self, request: Request<GetResourceRequest>) -> Answer<Resource> {
         let count = self.hear(&request).await?;
         let name = &request.get_ref().name;
@@ -403,7 +412,7 @@ impl GatewayCluster for Api {
             chunks.push(chunk);
         }
         self.hear(&Request::new(chunks)).await?;
-        Ok(Response::new(RestoreResponse { revision: 58, differences: 3 }))
+        Ok(Response::new(RestoreResponse { revision: 58, differences: 3, notes: Vec::new() }))
     }
 
     async fn hash_state(&self, request: Request<HashStateRequest>) -> Answer<HashStateResponse> {
@@ -445,7 +454,7 @@ impl GatewayState for Api {
                 port.vlans.clear();
             }
         }
-        Ok(Response::new(ListPortsResponse { ports, revision: 57 }))
+        Ok(Response::new(ListPortsResponse { ports, revision: 57, ..Default::default() }))
     }
 
     async fn list_interfaces(
@@ -519,7 +528,7 @@ impl GatewayState for Api {
         let wanted = &request.get_ref().peer;
         let mut peers = canned_overlay::peers();
         peers.retain(|peer| wanted.is_empty() || peer.name.ends_with(wanted));
-        Ok(Response::new(ListTunnelsResponse { peers, revision: 57 }))
+        Ok(Response::new(ListTunnelsResponse { peers, revision: 57, ..Default::default() }))
     }
 
     async fn list_underlay(

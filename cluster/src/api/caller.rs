@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use bridge_model::replicated::Author;
+use bridge_model::replicated::{ApiRole, Author};
 use bridge_model::types::Name;
 use prost::Message;
 use proto::failure::Failure;
@@ -31,9 +31,9 @@ pub(super) fn may_read(extensions: &Extensions, method: &str) -> Result<(), Fail
     roles::authorise(method, &caller(extensions)?)
 }
 
-/// Whether the request came over the network.
-pub(super) fn is_remote(extensions: &Extensions) -> bool {
-    caller(extensions).is_ok_and(|caller| caller.remote.is_some())
+/// The caller's role, if the request came over the network.
+pub(super) fn remote_role(extensions: &Extensions) -> Option<ApiRole> {
+    caller(extensions).ok().filter(|caller| caller.remote.is_some()).map(|caller| caller.role)
 }
 
 /// How the history names the caller of a request that came in at `member`.

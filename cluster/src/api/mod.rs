@@ -36,15 +36,12 @@ use proto::v1;
 
 pub use admin::ClusterService;
 pub use backend::Backend;
-pub use config::ConfigService;
+pub use config::{ConfigService, exceeded, read_whole, truncated};
 pub use failures::{not_found, site as site_mistakes};
 pub use health::{MemberRefusal, health};
 pub use page::page;
 pub(crate) use rest::error as error_as_json;
 pub use server::{Api, ApiServer, Listener};
-
-/// The longest site document, in octets.
-pub const DOCUMENT_LIMIT: usize = 8 * 1024 * 1024;
 
 /// A digest of a request, to tell a repetition from another request with the same id. Members of other
 /// versions compare it, so it depends on nothing but the octets.
@@ -71,8 +68,20 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
     /// Waits until all workers of this host run `revision` or a newer one; false when `limit` is over.
     async fn programmed(&self, revision: Revision, limit: Duration) -> bool;
 
-    /// The site file, read and parsed now, and its text.
-    async fn site_file(&self) -> Result<(Topology, String), Failure>;
+    /// The site file, read and parsed now, and its text. It is refused if it looks like an accident that
+    /// would destroy part of `current`.
+    async fn site_file(&self, current: Arc<Topology>) -> Result<(Topology, String), Failure>;
+
+    /// The document that `text` could be a cut-off copy of. May block on the disk.
+    fn document_before(&self, _text: &str) -> Option<String> {
+        None
+    }
+
+    /// What the author of a change should know about the site file, which becomes `text` or, without one,
+    /// an export.
+    async fn site_file_note(&self, _text: Option<&str>) -> Option<String> {
+        None
+    }
 
     /// The revision that this text of the site file began with, if that is known: loading an edit must not undo
     /// what others have changed since.

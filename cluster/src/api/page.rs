@@ -13,6 +13,19 @@ fn prefix(listing: &str) -> String {
     format!("{listing}:")
 }
 
+/// The key of the last entry before the page that `token` asks for; `None` for the first page.
+pub(super) fn key_before<'t>(listing: &str, token: &'t str) -> Result<Option<&'t str>, BadField> {
+    match token {
+        "" => Ok(None),
+        token => token.strip_prefix(&prefix(listing)).map(Some).ok_or_else(foreign_token),
+    }
+}
+
+/// The token of the page that follows the entry `key`.
+pub(super) fn token_after(listing: &str, key: &str) -> String {
+    prefix(listing) + key
+}
+
 /// One page of `entries`, which ascend by `key`, and the token of the next one (empty if there is
 /// none). `listing` names the listing with its filters.
 ///
@@ -24,16 +37,12 @@ pub fn page<T>(
     listing: &str,
     (token, len): (&str, usize),
 ) -> Result<(Vec<T>, String), BadField> {
-    let prefix = prefix(listing);
-    let after = match token {
-        "" => None,
-        token => Some(token.strip_prefix(&prefix).ok_or_else(foreign_token)?),
-    };
+    let after = key_before(listing, token)?;
     let is_left = |entry: &T| after.is_none_or(|after| key(entry).as_str() > after);
     let mut left = entries.into_iter().filter(is_left);
     let entries: Vec<T> = left.by_ref().take(len).collect();
     let more = left.next().is_some();
-    let next = entries.last().filter(|_| more).map(|last| format!("{prefix}{}", key(last)));
+    let next = entries.last().filter(|_| more).map(|last| token_after(listing, &key(last)));
     Ok((entries, next.unwrap_or_default()))
 }
 

@@ -3,11 +3,12 @@
 
 mod answer;
 mod body;
+mod bounded;
 mod query;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::{DefaultBodyLimit, Path, Request as HttpRequest, State};
+use axum::extract::{Path, Request as HttpRequest, State};
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderValue, IF_MATCH};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
@@ -16,6 +17,7 @@ use axum::routing::{get, post};
 use bridge_model::topology::Kind;
 use prost::Name;
 use proto::field::bad;
+use proto::limits::{APPLY_REQUEST_BYTES, REQUEST_BYTES};
 use proto::v1;
 use proto::v1::gateway_cluster_server::GatewayCluster as _;
 use proto::v1::gateway_config_server::GatewayConfig as _;
@@ -28,6 +30,7 @@ pub(crate) use self::answer::error;
 use self::answer::{json, message};
 use self::body::body;
 use self::query::Query;
+use super::config::Room;
 use super::{ClusterService, ConfigService};
 use crate::security::authenticate::read_to_end;
 
@@ -41,8 +44,8 @@ struct Services {
 /// What a handler answers if it cannot do what was asked.
 type Answer = Result<Response, Status>;
 
-/// The routes. A body has at most `limit` octets.
-pub(super) fn router(config: ConfigService, cluster: ClusterService, limit: usize) -> Router {
+/// The routes.
+pub(super) fn router(config: ConfigService, cluster: ClusterService) -> Router {
     Router::new()
         .route("/healthz", get(healthz))
         .route("/v1:apply", post(apply))
@@ -56,7 +59,6 @@ pub(super) fn router(config: ConfigService, cluster: ClusterService, limit: usiz
         .route("/v1/cluster", get(cluster_overview))
         .route("/v1/{collection}", get(list).post(create))
         .route("/v1/{collection}/{*id}", get(fetch).patch(update).delete(remove))
-        .layer(DefaultBodyLimit::max(limit))
         .method_not_allowed_fallback(wrong_method)
         .with_state(Services { config, cluster })
 }
@@ -84,6 +86,7 @@ async fn wrong_method(request: HttpRequest) -> Response {
 /// A request of a service from one over HTTP, with the caller that the listener found.
 fn asked<T>(parts: &Parts, message: T) -> Request<T> {
     let mut request = Request::new(message);
+    request.extensions_mut().insert(Room::UNLIMITED);
     if let Some(caller) = parts.extensions.get::<crate::security::Caller>() {
         request.extensions_mut().insert(caller.clone());
     }
@@ -91,12 +94,9 @@ fn asked<T>(parts: &Parts, message: T) -> Request<T> {
 }
 
 /// Takes a request over HTTP apart.
-async fn parts(request: HttpRequest) -> Result<(Parts, Bytes), Status> {
-    use axum::RequestExt as _;
+async fn parts(request: HttpRequest, body_limit: usize) -> Result<(Parts, Bytes), Status> {
     let (parts, body) = request.into_parts();
-    let limited = HttpRequest::from_parts(parts.clone(), body);
-    let octets = limited.extract::<Bytes, _>().await;
-    octets.map(|octets| (parts, octets)).map_err(|why| bad("body", &why).into())
+    Ok((parts, bounded::read(body, body_limit).await?))
 }
 
 /// Answers, whatever became of it.
@@ -111,7 +111,7 @@ async fn posted<T: DeserializeOwned + Name, A: Serialize>(
 ) -> Response {
     finish(
         async {
-            let (parts, octets) = parts(request).await?;
+            let (parts, octets) = parts(request, REQUEST_BYTES).await?;
             message(&method(asked(&parts, body(&octets)?)).await?)
         }
         .await,
@@ -125,7 +125,7 @@ async fn healthz() -> &'static str {
 async fn apply(State(services): State<Services>, request: HttpRequest) -> Response {
     finish(
         async {
-            let (parts, octets) = parts(request).await?;
+            let (parts, octets) = parts(request, APPLY_REQUEST_BYTES).await?;
             let query = Query::new(&parts)?;
             let is_yaml =
                 |kind: &HeaderValue| kind.to_str().is_ok_and(|kind| kind.contains("yaml"));
@@ -140,6 +140,7 @@ async fn apply(State(services): State<Services>, request: HttpRequest) -> Respon
                     expected_revision: query.number("expectedRevision")?,
                     request_id: query.text("requestId"),
                     confirm_timeout: query.duration("confirmTimeout")?,
+                    allow_empty: query.flag("allowEmpty")?,
                 }
             } else {
                 body(&octets)?
@@ -291,7 +292,7 @@ async fn create(
     finish(
         async {
             kind(&collection)?;
-            let (parts, octets) = parts(request).await?;
+            let (parts, octets) = parts(request, REQUEST_BYTES).await?;
             let query = Query::new(&parts)?;
             let resource: v1::Resource = body(&octets)?;
             let is_elsewhere = !resource.name.is_empty()
@@ -322,7 +323,7 @@ async fn update(
 ) -> Response {
     finish(
         async {
-            let (parts, octets) = parts(request).await?;
+            let (parts, octets) = parts(request, REQUEST_BYTES).await?;
             let query = Query::new(&parts)?;
             let mut resource: v1::Resource = body(&octets)?;
             let name = format!("{collection}/{id}");

@@ -11,6 +11,9 @@ use std::time::Duration;
 use futures_util::StreamExt as _;
 use prost::Message as _;
 use prost_types::FileDescriptorSet;
+use proto::limits::{
+    APPLY_REQUEST_BYTES, CONNECTIONS, LARGEST_ANSWER_BYTES, REQUEST_BYTES, STREAMS,
+};
 use proto::v1::gateway_cluster_server::GatewayClusterServer;
 use proto::v1::gateway_config_server::GatewayConfigServer;
 use tokio::io::{AsyncRead, AsyncWrite};
@@ -25,19 +28,11 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use self::counted::Counted;
-use super::{Backend, ClusterService, ConfigService, DOCUMENT_LIMIT, LocalHost, rest};
+use super::{Backend, ClusterService, ConfigService, LocalHost, rest};
 use crate::security::accept::{self, Kind, Refusals};
 use crate::security::audit::Audit;
 use crate::security::authenticate::Authenticator;
 
-/// The largest request: a site document and something around it, in octets.
-const REQUEST_LIMIT: usize = DOCUMENT_LIMIT + 64 * 1024;
-/// The largest answer, in octets: a site of any size that can be applied, with what JSON adds to it.
-const ANSWER_LIMIT: usize = 64 * 1024 * 1024;
-/// Streams of one connection that are served at once.
-const STREAMS: u32 = 256;
-/// Connections of one listener that are served at once.
-const CONNECTIONS: usize = 1024;
 /// Streams that a client opened and reset before they were taken: more are an attack (CVE-2023-44487).
 const PENDING_RESETS: usize = 64;
 /// The longest headers of a request, in octets.
@@ -129,18 +124,27 @@ impl Api {
             tonic_reflection::server::Builder::configure()
                 .register_encoded_file_descriptor_set(&described)
                 .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+                // The details of errors.
+                .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
         };
-        let config_server = GatewayConfigServer::new(config.clone())
-            .max_decoding_message_size(REQUEST_LIMIT)
-            .max_encoding_message_size(ANSWER_LIMIT);
+        let config_server = |request_bytes| {
+            GatewayConfigServer::new(config.clone())
+                .max_decoding_message_size(request_bytes)
+                .max_encoding_message_size(LARGEST_ANSWER_BYTES)
+        };
         let cluster_server =
-            GatewayClusterServer::new(cluster.clone()).max_decoding_message_size(REQUEST_LIMIT);
+            GatewayClusterServer::new(cluster.clone()).max_decoding_message_size(REQUEST_BYTES);
         let routes = extra(&config)
-            .add_service(config_server)
+            .add_service(config_server(REQUEST_BYTES))
             .add_service(cluster_server)
             .add_service(health_service)
             .add_service(reflection().build_v1().map_err(invalid)?)
             .add_service(reflection().build_v1alpha().map_err(invalid)?);
+        // Only a document may be this large: other messages grow many times over when they are decoded.
+        let apply = config_server(APPLY_REQUEST_BYTES);
+        let routes =
+            routes.into_axum_router().route_service("/sluice.v1.GatewayConfig/Apply", apply);
+        let routes = Routes::from(routes);
         let stopping = Arc::new(stopping);
         Ok(Self { config, cluster, authenticator, health, stopping, names, routes })
     }
@@ -180,7 +184,7 @@ impl Api {
         I: Stream<Item = io::Result<S>> + Send + 'static,
         S: AsyncRead + AsyncWrite + Connected + Unpin + Send + 'static,
     {
-        let rest = rest::router(self.config.clone(), self.cluster.clone(), REQUEST_LIMIT);
+        let rest = rest::router(self.config.clone(), self.cluster.clone());
         // What neither has is answered by gRPC or REST, as the request is one of the two.
         let routes = self.routes.clone().into_axum_router().fallback(rest::unknown).merge(rest);
         let (stop, mut stopped) = watch::channel(false);

@@ -237,7 +237,7 @@ impl LocalHost for FakeHost {
         self.applied.fetch_max(revision.0, Ordering::Relaxed);
         true
     }
-    async fn site_file(&self) -> Result<(Topology, String), Failure> {
+    async fn site_file(&self, _: Arc<Topology>) -> Result<(Topology, String), Failure> {
         let missing = || Failure::new(ErrorReason::SiteFileMissing, "no file");
         self.file.lock().clone().ok_or_else(missing)
     }

@@ -2,6 +2,8 @@
 
 mod admin;
 mod documents;
+mod limits;
+mod limits_page;
 mod objects;
 mod rest;
 mod watching;

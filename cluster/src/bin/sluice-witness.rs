@@ -189,7 +189,7 @@ impl LocalHost for Witness {
         matches!(tokio::time::timeout(limit, reached).await, Ok(Ok(_)))
     }
 
-    async fn site_file(&self) -> Result<(Topology, String), Failure> {
+    async fn site_file(&self, _current: Arc<Topology>) -> Result<(Topology, String), Failure> {
         Err(Failure::new(
             ErrorReason::SiteFileMissing,
             "a witness has no site file: ask a gateway to reload its own",

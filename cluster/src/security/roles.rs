@@ -12,6 +12,7 @@ const TABLE: &[(&str, ApiRole)] = &[
     // It takes over a file of the host, as only its administrators can have written it.
     ("/sluice.v1.GatewayConfig/Reload", Admin),
     ("/sluice.v1.GatewayConfig/Export", Viewer),
+    ("/sluice.v1.GatewayConfig/ExportStream", Viewer),
     ("/sluice.v1.GatewayConfig/GetResource", Viewer),
     ("/sluice.v1.GatewayConfig/ListResources", Viewer),
     ("/sluice.v1.GatewayConfig/CreateResource", Provisioner),

@@ -9,6 +9,7 @@ use bridge_model::reason::DropReason;
 use bridge_model::replicated::ClusterId;
 use bridge_model::site;
 use bridge_model::topology::Topology;
+use bridge_model::truncation;
 use bridge_model::types::{Epoch, Revision};
 use fwd::{Image, ImageParts};
 use proto::failure::Failure;
@@ -77,7 +78,7 @@ pub(super) fn prepare(
 
 /// A site file that no person has written.
 fn written(topology: &Topology, revision: Revision) -> String {
-    heading(revision) + &site::to_yaml(topology)
+    heading(revision) + &truncation::export(topology)
 }
 
 impl Control {
@@ -270,6 +271,18 @@ impl Control {
         self.copy(&site.topology, site.revision, text);
     }
 
+    /// Accepts a site file that says what runs, or replaces a refused one by `text`, which does.
+    pub(super) fn adopt(&mut self, site: &Topology, text: &str) {
+        // Until the first revision, what runs is the file itself, which nobody has agreed on.
+        if self.cluster == ClusterId::default() || *self.shared.site().topology != *site {
+            return;
+        }
+        let on_disk = self.store.read().ok().map(|disk| Fingerprint::of(&disk));
+        if on_disk.is_none() || on_disk != self.fingerprint || self.is_file_refused() {
+            self.copy_running(Some(text));
+        }
+    }
+
     fn is_file_refused(&self) -> bool {
         matches!(self.shared.observed.lock().file, FileState::Refused(_))
     }
@@ -391,10 +404,15 @@ impl Control {
         if is_loaded || on_disk.as_deref().is_some_and(says_the_same) {
             return Ok(());
         }
-        let message = format!(
-            "{} was edited and not loaded: load it first (systemctl reload sluiced, or kill -HUP), so that the edit is not lost",
-            self.store.path().display()
-        );
+        let path = self.store.path().display();
+        let message = match &self.shared.observed.lock().file {
+            FileState::Refused(why) => format!(
+                "{path} was edited and cannot be loaded: correct and reload it, or delete it to have it written again: {why}"
+            ),
+            _ => format!(
+                "{path} was edited and not loaded: load it first (systemctl reload sluiced, or kill -HUP), so that the edit is not lost"
+            ),
+        };
         Err(Failure::new(ErrorReason::SiteFileChanged, message))
     }
 

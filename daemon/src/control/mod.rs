@@ -71,6 +71,8 @@ pub enum Command {
     Install(Install),
     /// The site file could not be loaded.
     FileRefused(String),
+    /// A document that says what runs was loaded, which makes no revision.
+    SameSite(Arc<Topology>, String),
     /// Forget learned stations.
     Flush {
         /// Which.
@@ -140,6 +142,12 @@ impl ControlHandle {
     pub fn file_refused(&self, why: String) {
         // When the queue is full or the thread has ended, the condition is the least of the worries.
         let _ = self.send(Command::FileRefused(why));
+    }
+
+    /// A document that says what runs was loaded: it may repair the site file.
+    pub fn same_site(&self, site: Arc<Topology>, text: String) {
+        // When the queue is full, the condition stays until the next reload.
+        let _ = self.send(Command::SameSite(site, text));
     }
 
     /// Forgets learned stations.
@@ -391,6 +399,7 @@ impl Control {
                 let _ = reply.send(installed);
             }
             Command::FileRefused(why) => self.refused(why),
+            Command::SameSite(site, text) => self.adopt(&site, &text),
             Command::Flush { scope, reply } => match self.flush(std::slice::from_ref(&scope)) {
                 Ok(()) => {
                     tracing::info!(?scope, "MAC tables flushed by request");

@@ -4,6 +4,7 @@ mod accounting;
 mod drops;
 mod macs;
 mod neighbors;
+mod paging;
 mod ports;
 mod state;
 mod status;

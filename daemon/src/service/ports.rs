@@ -30,7 +30,7 @@ pub(super) fn list(
         .collect();
     match (wanted, ports.is_empty()) {
         (Some(name), true) => Err(cluster::api::not_found(&format!("port {name} of this host"))),
-        _ => Ok(v1::ListPortsResponse { ports, revision: site.revision.0 }),
+        _ => Ok(v1::ListPortsResponse { ports, revision: site.revision.0, ..Default::default() }),
     }
 }
 

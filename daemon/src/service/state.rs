@@ -12,6 +12,7 @@ use proto::v1::gateway_state_server::GatewayState;
 use proto::{field, resource, v1};
 use tonic::{Request, Response, Status};
 
+use super::paging::{self, Page};
 use super::{accounting, drops, macs, neighbors, ports, status, tunnels};
 use crate::control::ControlHandle;
 use crate::shared::Shared;
@@ -130,7 +131,9 @@ impl GatewayState for StateService {
         &self,
         _request: Request<v1::GetStatusRequest>,
     ) -> Result<Response<v1::Status>, Status> {
-        Ok(Response::new(self.read(status::status).await?))
+        let mut status = self.read(status::status).await?;
+        paging::shorten(&mut status);
+        Ok(Response::new(status))
     }
 
     async fn list_ports(
@@ -142,9 +145,12 @@ impl GatewayState for StateService {
             "" => None,
             text => Some(field::port_name("port", text)?),
         };
+        let page = Page::new(request.page_size, &request.page_token)?;
         let with_vlans = request.with_vlans;
         let response = self.read(move |shared| ports::list(shared, wanted.as_ref(), with_vlans));
-        Ok(Response::new(response.await??))
+        let mut response = response.await??;
+        response.next_page_token = page.select(&mut response.ports, |port| &port.name);
+        Ok(Response::new(response))
     }
 
     async fn list_interfaces(
@@ -227,7 +233,10 @@ impl GatewayState for StateService {
         request: Request<v1::ListTunnelsRequest>,
     ) -> Result<Response<v1::ListTunnelsResponse>, Status> {
         let request = request.into_inner();
-        Ok(Response::new(self.read(move |shared| tunnels::tunnels(shared, &request)).await??))
+        let page = Page::new(request.page_size, &request.page_token)?;
+        let mut response = self.read(move |shared| tunnels::tunnels(shared, &request)).await??;
+        response.next_page_token = page.select(&mut response.peers, |peer| &peer.name);
+        Ok(Response::new(response))
     }
 
     async fn list_underlay(

@@ -207,7 +207,7 @@ pub(super) fn tunnels(
         (Some(name), true) => {
             Err(cluster::api::not_found(&format!("tunnel of this host to {name}")))
         }
-        _ => Ok(v1::ListTunnelsResponse { peers, revision: site.revision.0 }),
+        _ => Ok(v1::ListTunnelsResponse { peers, revision: site.revision.0, ..Default::default() }),
     }
 }
 

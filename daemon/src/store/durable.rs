@@ -13,10 +13,15 @@ const MODE: u32 = 0o640;
 /// Replaces the content of `path`, which need not exist, by `octets`. A symbolic link stays, and the
 /// file that it names is replaced; permission bits stay.
 pub(super) fn replace(path: &Path, octets: &[u8]) -> Result<(), WriteError> {
+    replace_like(path, path, octets)
+}
+
+/// The same, with the permission bits of `model`.
+pub(super) fn replace_like(path: &Path, model: &Path, octets: &[u8]) -> Result<(), WriteError> {
     let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let error = |step| move |source| WriteError { path: path.to_owned(), step, source };
     let (directory, temporary) = beside(&target).map_err(error("name a file beside it"))?;
-    let result = write_new(&temporary, &target, octets)
+    let result = write_new(&temporary, model, octets)
         .map_err(error("write the new content beside it"))
         .and_then(|()| fs::rename(&temporary, &target).map_err(error("rename")));
     if result.is_err() {
@@ -42,8 +47,8 @@ fn beside(target: &Path) -> io::Result<(PathBuf, PathBuf)> {
     Ok((directory, temporary))
 }
 
-fn write_new(temporary: &Path, target: &Path, octets: &[u8]) -> io::Result<()> {
-    let mode = fs::metadata(target).map_or(MODE, |old| old.permissions().mode() & 0o7777);
+fn write_new(temporary: &Path, model: &Path, octets: &[u8]) -> io::Result<()> {
+    let mode = fs::metadata(model).map_or(MODE, |old| old.permissions().mode() & 0o7777);
     let mut options = OpenOptions::new();
     let mut file = options.write(true).create(true).truncate(true).mode(mode).open(temporary)?;
     file.set_permissions(fs::Permissions::from_mode(mode))?;

@@ -9,17 +9,18 @@
 //! the old content as well as the new one: whatever a crash leaves in the site file is known for a copy,
 //! and only what a person has written there is taken for an edit.
 
+mod backup;
 mod durable;
+mod last_document;
 
 use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
 
+use bridge_model::capacity::DOCUMENT_BYTES;
+use bridge_model::text::{self, NotText};
 use bridge_model::types::Revision;
-
-/// The largest site file that is read, in octets. A full site of 4094 VLAN links takes a twentieth.
-pub const SITE_LIMIT: usize = 8 << 20;
 
 /// Where the cluster's store is, in the state folder.
 pub const CLUSTER_FOLDER: &str = "cluster";
@@ -30,8 +31,9 @@ pub const CLUSTER_FOLDER: &str = "cluster";
 pub struct Fingerprint(u64);
 
 impl Fingerprint {
-    /// Of this text.
+    /// Of this text, without the byte order mark that reading a file drops.
     pub fn of(text: &str) -> Self {
+        let text = text.trim_start_matches('\u{feff}');
         let hash = text.bytes().fold(0xcbf2_9ce4_8422_2325, |hash: u64, byte| {
             (hash ^ u64::from(byte)).wrapping_mul(0x0100_0000_01b3)
         });
@@ -54,7 +56,7 @@ pub enum ReadError {
     },
     /// It is too long to be a site file.
     #[error(
-        "{path}: {octets} octets are too many for a site file: the limit is {SITE_LIMIT}",
+        "{path}: {octets} bytes are too many for a site file: the limit is {DOCUMENT_BYTES}",
         path = path.display()
     )]
     TooLong {
@@ -63,11 +65,13 @@ pub enum ReadError {
         /// Its length.
         octets: u64,
     },
-    /// It is not UTF-8.
-    #[error("{path}: not UTF-8 text", path = path.display())]
+    /// It is not text.
+    #[error("{path}: not UTF-8 text: {source}", path = path.display())]
     NotText {
         /// Its path.
         path: PathBuf,
+        /// Where.
+        source: NotText,
     },
     /// The system refused.
     #[error("{path}: cannot read the site file: {source}", path = path.display())]
@@ -97,13 +101,14 @@ pub struct SiteStore {
     site: PathBuf,
     revision: PathBuf,
     leases: PathBuf,
+    last_document: PathBuf,
 }
 
 impl SiteStore {
     /// The site file `site`, with its revision noted in the directory `state`.
     pub fn new(site: &Path, state: &Path) -> Self {
         let (revision, leases) = (state.join("revision"), state.join("leases"));
-        Self { site: site.to_owned(), revision, leases }
+        Self { site: site.to_owned(), revision, leases, last_document: state.join("last-document") }
     }
 
     /// Whether this host forwarded by leases when it ran last. Then others may have taken over since, and it
@@ -145,17 +150,20 @@ impl SiteStore {
             _ => ReadError::Io { path: path(), source },
         };
         let octets = fs::metadata(&self.site).map_err(missing)?.len();
-        if octets > SITE_LIMIT as u64 {
+        if octets > DOCUMENT_BYTES as u64 {
             return Err(ReadError::TooLong { path: path(), octets });
         }
         let octets = fs::read(&self.site).map_err(missing)?;
-        String::from_utf8(octets).map_err(|_| ReadError::NotText { path: path() })
+        text::decode(&octets).map_err(|source| ReadError::NotText { path: path(), source })
     }
 
     /// The revision that a site file with this fingerprint is a copy of; `None` if it is none.
     pub fn revision_of(&self, fingerprint: Fingerprint) -> Option<Revision> {
-        let noted = self.noted().into_iter().find(|note| note.fingerprint == fingerprint);
-        noted.map(|note| note.revision)
+        self.note_of(fingerprint).map(|note| note.revision)
+    }
+
+    fn note_of(&self, fingerprint: Fingerprint) -> Option<Note> {
+        self.noted().into_iter().find(|note| note.fingerprint == fingerprint)
     }
 
     /// The revision that was noted last.
@@ -173,19 +181,28 @@ impl SiteStore {
 
     /// Notes that `revision` is the site file with this text.
     pub fn note(&self, revision: Revision, text: &str) -> Result<Fingerprint, WriteError> {
-        let note = Note::new(revision, text);
+        let mut note = Note::new(revision, text);
+        note.is_ours = self.note_of(note.fingerprint).is_some_and(|known| known.is_ours);
         self.write_notes(&[note])?;
+        self.remember(text);
         Ok(note.fingerprint)
     }
 
-    /// Replaces the site file by `text` and makes that `revision`.
+    /// Replaces the site file by `text` and makes that `revision`. What a person would lose by that is
+    /// backed up first.
     pub fn write(&self, revision: Revision, text: &str) -> Result<Fingerprint, WriteError> {
-        let note = Note::new(revision, text);
-        let before = self.read().ok().map(|text| Fingerprint::of(&text));
-        let before = self.noted().into_iter().find(|note| Some(note.fingerprint) == before);
+        if text.len() > DOCUMENT_BYTES {
+            let why = format!("{} bytes are more than the limit of {DOCUMENT_BYTES}", text.len());
+            let source = io::Error::new(io::ErrorKind::FileTooLarge, why);
+            return Err(WriteError { path: self.site.clone(), step: "check its size", source });
+        }
+        self.back_up(text)?;
+        let note = Note { is_ours: true, ..Note::new(revision, text) };
+        let before = self.read().ok().and_then(|text| self.note_of(Fingerprint::of(&text)));
         let notes: Vec<_> = std::iter::once(note).chain(before).collect();
         self.write_notes(&notes)?;
         durable::replace(&self.site, text.as_bytes())?;
+        self.remember(text);
         Ok(note.fingerprint)
     }
 
@@ -208,18 +225,20 @@ struct Note {
     fingerprint: Fingerprint,
     /// What its heading says: of an edit that was loaded that is the revision it began with.
     heading: Revision,
+    /// The daemon wrote the file, if only from a client's document.
+    is_ours: bool,
 }
 
 impl Note {
     fn new(revision: Revision, text: &str) -> Self {
         let heading = heading_of(text).unwrap_or(revision);
-        Self { revision, fingerprint: Fingerprint::of(text), heading }
+        Self { revision, fingerprint: Fingerprint::of(text), heading, is_ours: false }
     }
 
     fn line(&self) -> String {
-        let Self { revision, fingerprint, heading } = self;
-        let line = format!("{revision} {:016x}", fingerprint.0);
-        if heading == revision { line + "\n" } else { format!("{line} {heading}\n") }
+        let Self { revision, fingerprint, heading, is_ours } = self;
+        let writer = if *is_ours { "sluiced" } else { "other" };
+        format!("{revision} {:016x} {heading} {writer}\n", fingerprint.0)
     }
 
     fn parse(line: &str) -> Option<Self> {
@@ -227,7 +246,7 @@ impl Note {
         let revision = Revision(words.next()?.parse().ok()?);
         let fingerprint = Fingerprint(u64::from_str_radix(words.next()?, 16).ok()?);
         let heading = words.next().map_or(Ok(revision), |word| word.parse().map(Revision)).ok()?;
-        Some(Self { revision, fingerprint, heading })
+        Some(Self { revision, fingerprint, heading, is_ours: words.next() == Some("sluiced") })
     }
 }
 
@@ -238,7 +257,8 @@ pub fn heading(revision: Revision) -> String {
     format!("{HEADING}{revision}. Comments do not survive the next change by API.\n")
 }
 
-fn heading_of(text: &str) -> Option<Revision> {
+/// The revision that the first line names, if the daemon wrote that line.
+pub fn heading_of(text: &str) -> Option<Revision> {
     let (revision, _) = text.strip_prefix(HEADING)?.split_once('.')?;
     revision.parse().ok().map(Revision)
 }

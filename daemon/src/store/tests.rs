@@ -1,5 +1,8 @@
 use std::os::unix::fs::{PermissionsExt as _, symlink};
 
+use bridge_model::topology::Topology;
+use bridge_model::truncation;
+
 use super::*;
 
 struct Place {
@@ -30,7 +33,7 @@ fn what_was_written_is_read_with_its_revision_and_nothing_else_is_left() {
 
     assert_eq!(place.store.read().unwrap(), "hosts: []\n");
     assert_eq!(place.store.revision_of(fingerprint), Some(Revision(7)));
-    assert_eq!(names(&place), ["revision", "site.yaml"]);
+    assert_eq!(names(&place), ["last-document", "revision", "site.yaml"]);
 }
 
 #[test]
@@ -103,7 +106,7 @@ fn what_a_crash_left_beside_the_file_is_no_obstacle() {
     place.store.write(Revision(1), "whole").unwrap();
 
     assert_eq!(place.store.read().unwrap(), "whole");
-    assert_eq!(names(&place), ["revision", "site.yaml"]);
+    assert_eq!(names(&place), ["last-document", "revision", "site.yaml"]);
 }
 
 #[test]
@@ -112,11 +115,11 @@ fn every_way_a_site_file_cannot_be_read_has_its_own_message() {
     let message = || place.store.read().unwrap_err().to_string();
     assert!(message().contains("no such site file"), "{}", message());
 
-    fs::write(place.store.path(), [0xff, 0xfe]).unwrap();
+    fs::write(place.store.path(), [0xff, 0xff]).unwrap();
     assert!(message().contains("not UTF-8"), "{}", message());
 
     let file = fs::File::create(place.store.path()).unwrap();
-    file.set_len(SITE_LIMIT as u64 + 1).unwrap();
+    file.set_len(DOCUMENT_BYTES as u64 + 1).unwrap();
     assert!(message().contains("too many"), "{}", message());
 
     fs::remove_file(place.store.path()).unwrap();
@@ -136,5 +139,93 @@ fn a_write_that_fails_leaves_the_old_file_and_no_other() {
 
     assert_eq!(error.step, "rename");
     assert_eq!(place.store.read().unwrap(), "old");
-    assert_eq!(names(&place), ["blocked", "revision", "site.yaml"]);
+    assert_eq!(names(&place), ["blocked", "last-document", "revision", "site.yaml"]);
+}
+
+const COMMENTED: &str = "bridges: [{name: web}]  # ticket 4711\n";
+
+fn generated(revision: u64) -> String {
+    heading(Revision(revision)) + &truncation::export(&Topology::default())
+}
+
+fn backups(place: &Place) -> Vec<String> {
+    let names = names(place).into_iter().filter(|name| name.starts_with("site.yaml."));
+    names.map(|name| fs::read_to_string(place.directory.path().join(name)).unwrap()).collect()
+}
+
+#[test]
+fn a_file_with_comments_is_backed_up_once_and_no_backup_is_overwritten() {
+    let place = place();
+    let second = COMMENTED.replace("4711", "4712");
+    for (revision, text) in [(1, COMMENTED), (11, &second), (21, COMMENTED)] {
+        fs::write(place.store.path(), text).unwrap();
+        fs::set_permissions(place.store.path(), fs::Permissions::from_mode(0o600)).unwrap();
+        place.store.note(Revision(revision), text).unwrap();
+        let announced = place.store.planned_backup("").unwrap();
+
+        place.store.write(Revision(revision + 1), &generated(revision + 1)).unwrap();
+
+        assert_eq!(fs::read_to_string(&announced).unwrap(), text);
+        assert_eq!(fs::metadata(announced).unwrap().permissions().mode() & 0o777, 0o600);
+        assert_eq!(place.store.planned_backup(""), None);
+        place.store.write(Revision(revision + 2), &generated(revision + 2)).unwrap();
+    }
+    assert_eq!(backups(&place), [COMMENTED, &second]);
+}
+
+#[test]
+fn documents_that_a_client_applies_one_after_the_other_leave_no_backups() {
+    let place = place();
+    for revision in 1..4 {
+        let text = format!("# generated, run {revision}\nbridges: []\n");
+        place.store.write(Revision(revision), &text).unwrap();
+        place.store.note(Revision(revision), &text).unwrap();
+    }
+    assert_eq!(backups(&place), [""; 0]);
+
+    place.store.write(Revision(4), &generated(4)).unwrap();
+    assert_eq!(backups(&place), ["# generated, run 3\nbridges: []\n"]);
+}
+
+#[test]
+fn an_edit_that_was_never_loaded_is_backed_up_and_an_empty_file_is_not() {
+    let place = place();
+    for text in ["", "birdges: []\n"] {
+        fs::write(place.store.path(), text).unwrap();
+        place.store.write(Revision(1), "bridges: []\n").unwrap();
+    }
+    assert_eq!(backups(&place), ["birdges: []\n"]);
+}
+
+#[test]
+fn the_last_document_is_evidence_only_against_one_that_was_never_loaded() {
+    let Place { store, directory: _directory } = &place();
+    store.write(Revision(1), "a\n").unwrap();
+    store.write(Revision(2), "a\nb\nc\n").unwrap();
+    store.write(Revision(3), &generated(3)).unwrap();
+
+    assert_eq!(store.document_before("a\nb\n").as_deref(), Some("a\nb\nc\n"));
+    assert_eq!(store.document_before("a\n"), None);
+}
+
+#[test]
+fn a_byte_order_mark_and_utf_16_make_no_other_file() {
+    let Place { store, directory: _directory } = &place();
+    let written = store.write(Revision(1), "\u{feff}hosts: []\n").unwrap();
+    assert_eq!(Fingerprint::of(&store.read().unwrap()), written);
+
+    let utf16 = "\u{feff}hosts: []\n".encode_utf16().flat_map(u16::to_le_bytes);
+    fs::write(store.path(), utf16.collect::<Vec<u8>>()).unwrap();
+    assert_eq!(store.read().unwrap(), "hosts: []\n");
+}
+
+#[test]
+fn nothing_is_written_that_could_not_be_read_back() {
+    let Place { store, directory: _directory } = &place();
+    store.write(Revision(1), "old").unwrap();
+
+    let error = store.write(Revision(2), &" ".repeat(DOCUMENT_BYTES + 1)).unwrap_err();
+
+    assert!(error.to_string().contains(&DOCUMENT_BYTES.to_string()), "{error}");
+    assert_eq!(store.read().unwrap(), "old");
 }

@@ -38,7 +38,7 @@ fn a_site_file_that_is_wrong_is_named_with_the_place_before_any_device_is_touche
     fs::write(gateway.site(), "bridges: [{name: web, colour: red}]\n").unwrap();
     check(&gateway, &[], 5, &["site.yaml:1:", "colour", "^"]);
 
-    fs::write(gateway.site(), [0xff, 0xfe]).unwrap();
+    fs::write(gateway.site(), [0xff, 0xff]).unwrap();
     check(&gateway, &[], 5, &["site.yaml", "UTF-8"]);
 
     let members = "{host: gw-a, interface: eth1}, {host: gw-b, interface: eth1}";

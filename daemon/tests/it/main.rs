@@ -10,6 +10,7 @@
     reason = "helpers of tests stop the test, and tests read the clock"
 )]
 
+mod accidents;
 mod apply;
 mod carrier;
 mod client;

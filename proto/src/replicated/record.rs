@@ -136,5 +136,6 @@ pub fn revision_record(record: &Record, deadline: Option<WallTime>) -> v1::Revis
         target: target(record.cause).map_or(0, |revision| revision.0),
         differences: record.differences().iter().map(Into::into).collect(),
         confirm_deadline: deadline.map(timestamp),
+        omitted: None,
     }
 }

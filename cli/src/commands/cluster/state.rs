@@ -3,9 +3,11 @@
 use std::io::Write;
 use std::path::Path;
 
+use proto::limits::SNAPSHOT_BYTES;
 use proto::v1::{HashStateRequest, SnapshotChunk, SnapshotRequest};
 use serde::Serialize;
 
+use super::super::apply::differences_text;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -62,6 +64,11 @@ pub(super) async fn restore<W: Write>(
     validate_only: bool,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
+    let limit = SNAPSHOT_BYTES as u64;
+    if std::fs::metadata(file).is_ok_and(|data| data.len() > limit + DIGEST_OCTETS as u64) {
+        let (name, limit) = (file.display(), octets(limit));
+        return Err(Failure::Site(format!("{name} is no snapshot: it is longer than {limit}")));
+    }
     let content =
         std::fs::read(file).map_err(|source| Failure::Read { path: file.to_owned(), source })?;
     let Some(end) = content.len().checked_sub(DIGEST_OCTETS) else {
@@ -86,6 +93,7 @@ pub(super) async fn restore<W: Write>(
     } else {
         format!("restored   revision {revision}   {differences} objects changed\n")
     };
+    let text = differences_text(&[], &answer.notes, out.colour) + &text;
     out.report(&Report { value: &answer, names: vec![revision.to_string()], text })?;
     Ok(Exit::Ok)
 }

@@ -1,5 +1,12 @@
 file: stdin
-valid: true
+valid: false
 objects: {}
-errors: []
+errors:
+- line: 1
+  column: 1
+  code: empty
+  message: the document is empty
+  help: >-
+    to remove every object on purpose, write `{}`, or use `sluice apply --prune
+    --allow-empty -f FILE`
 problems: []

@@ -53,3 +53,4 @@ ports:
   macEntries: "0"
   forwardingVids: []
 revision: "57"
+nextPageToken: ""

@@ -35,3 +35,4 @@ ports:
   macEntries: "0"
   forwardingVids: []
 revision: "57"
+nextPageToken: ""

@@ -42,3 +42,4 @@ peers:
     sent: 32.5
     dropped: 0.0
 revision: "57"
+nextPageToken: ""

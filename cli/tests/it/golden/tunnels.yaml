@@ -137,3 +137,4 @@ peers:
   droppedPackets: "2"
   macEntries: "17"
 revision: "57"
+nextPageToken: ""

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use bridge_model::replicated::{Action, Answer, Author, Refusal, Replicated};
 use bridge_model::topology::Topology;
 use proto::failure::Failure;
+use proto::limits::SNAPSHOT_BYTES;
 use proto::replicated;
 use proto::v1::{self, ErrorReason};
 use sha2::{Digest as _, Sha256};
@@ -12,12 +13,11 @@ use tokio::sync::mpsc;
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Status, Streaming};
 
+use super::super::config::check_capacity;
 use super::super::{Backend, LocalHost};
 
 /// The largest piece, in octets.
 const PIECE: usize = 256 * 1024;
-/// The largest snapshot that is taken, in octets.
-const LIMIT: usize = 512 * 1024 * 1024;
 /// Pieces that wait for a slow reader.
 const QUEUE: usize = 4;
 
@@ -64,8 +64,8 @@ pub(super) async fn collect(
         if digest.is_some() {
             return Err(invalid("it goes on after the piece with its digest"));
         }
-        if octets.len() + chunk.data.len() > LIMIT {
-            return Err(invalid(format!("it is larger than {LIMIT} octets")));
+        if octets.len() + chunk.data.len() > SNAPSHOT_BYTES {
+            return Err(invalid(format!("it is larger than {SNAPSHOT_BYTES} bytes")));
         }
         octets.extend_from_slice(&chunk.data);
         validate_only |= chunk.validate_only;
@@ -88,20 +88,24 @@ pub(super) async fn restore(
 ) -> Result<v1::RestoreResponse, Failure> {
     let Collected { site, validate_only } = collected;
     site.check().map_err(|errors| Failure::from(&Refusal::Limits(errors)))?;
-    host.check(Arc::clone(&site), true).await?;
-    if validate_only {
-        let state = backend.state();
-        let differences = count(state.topology.diff(&site).len());
-        return Ok(v1::RestoreResponse { revision: state.revision.0, differences });
-    }
     let action = Action::Restore(Box::new(Topology::clone(&site)));
+    check_capacity(&action, &backend.state().topology, &site).await?;
+    host.check(Arc::clone(&site), true).await?;
+    let state = backend.state();
+    let note = if *state.topology == *site { None } else { host.site_file_note(None).await };
+    let notes = note.into_iter().collect();
+    if validate_only {
+        let differences = count(state.topology.diff(&site).len());
+        return Ok(v1::RestoreResponse { revision: state.revision.0, differences, notes });
+    }
     match backend.propose(action, author, None).await?.answer {
         Answer::Changed(changed) => Ok(v1::RestoreResponse {
             revision: changed.record.revision.0,
             differences: count(changed.record.objects.len()),
+            notes,
         }),
         Answer::Unchanged(revision) => {
-            Ok(v1::RestoreResponse { revision: revision.0, differences: 0 })
+            Ok(v1::RestoreResponse { revision: revision.0, ..Default::default() })
         }
         Answer::Refused(refusal) => Err((&refusal).into()),
         Answer::Numbered(_) | Answer::Done => Err(Failure::new(

@@ -7,17 +7,21 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bridge_model::capacity::{self, Excess};
 use bridge_model::replicated::{
     Action, Answer, Author, Change, Member, MemberRole, NodeId, Record, Refusal, Replicated,
     RequestId, WallTime,
 };
 use bridge_model::topology::{Difference, ObjectRef, Topology};
 use bridge_model::types::Revision;
+use prost::Message as _;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 use tokio::time::Instant;
 
 use super::super::{Backend, LocalHost, wire};
+use super::answer::{Offset, Room};
+use super::{exceeded, in_background};
 use crate::host::SILENCE;
 
 /// How long an answer waits for the workers.
@@ -45,6 +49,8 @@ pub(super) struct Outcome {
     pub(super) revision: Revision,
     /// What changed, or would change.
     pub(super) differences: Vec<Difference>,
+    /// Where the history has them, if the change was made.
+    pub(super) recorded: Option<Offset>,
     /// What the compiler remarked.
     pub(super) notes: Vec<String>,
     /// Every worker of this host runs it.
@@ -114,25 +120,31 @@ impl Changer {
 
     /// Makes a change of the site, or says what it would do.
     pub(super) async fn change(&self, change: Change, terms: Terms) -> Result<Outcome, Rejected> {
-        let plan = |state: &Replicated| {
+        let action = Action::Change(change.clone());
+        let plan = move |state: &Replicated| {
             state.preview(&change).map(|(site, record): (_, Record)| (site, record.differences()))
         };
-        self.perform(Action::Change(change.clone()), plan, terms).await
+        self.perform(action, plan, terms).await
     }
 
     /// Makes a change that `action` asks for and `plan` foresees, or says what it would do.
     pub(super) async fn perform(
         &self,
         action: Action,
-        plan: impl Fn(&Replicated) -> Plan,
+        plan: impl Fn(&Replicated) -> Plan + Send + Sync + 'static,
         terms: Terms,
     ) -> Result<Outcome, Rejected> {
         let begun = Instant::now();
         if self.is_repeated(terms.request.as_ref()) {
             return self.answered(action, terms, begun).await;
         }
+        let plan = Arc::new(plan);
+        let foresee = |state: &Arc<Replicated>| {
+            let (plan, state) = (Arc::clone(&plan), Arc::clone(state));
+            in_background(move || plan(&state))
+        };
         let mut state = self.backend.state();
-        let mut planned = plan(&state);
+        let mut planned = foresee(&state).await?;
         let idle = matches!(&planned, Ok((_, differences)) if differences.is_empty());
         if planned.is_err() || idle {
             // Both end the request, so neither may rest on an old state.
@@ -144,7 +156,7 @@ impl Changer {
             if self.is_repeated(terms.request.as_ref()) {
                 return self.answered(action, terms, begun).await;
             }
-            planned = plan(&state);
+            planned = foresee(&state).await?;
         }
         if planned.is_err() && terms.request.is_some() && !terms.validate_only {
             // The log refuses it, too, and remembers that: a copy of the request that is still under way
@@ -154,10 +166,18 @@ impl Changer {
         let (site, differences) = planned?;
         let idle = differences.is_empty();
         let lenient = terms.overwrites || terms.validate_only || idle;
-        let notes = self.host.check(Arc::clone(&site), lenient).await?;
+        if !idle {
+            check_capacity(&action, &state.topology, &site).await?;
+        }
+        let mut notes = self.host.check(Arc::clone(&site), lenient).await?;
+        if !idle {
+            // First, so that no number of other notes can push it out of the answer.
+            notes.splice(..0, self.host.site_file_note(terms.text.as_deref()).await);
+        }
         let rest = Outcome {
             revision: state.revision,
             differences,
+            recorded: None,
             notes,
             programmed: false,
             elapsed: Duration::ZERO,
@@ -190,6 +210,7 @@ impl Changer {
         let rest = Outcome {
             revision: Revision::default(),
             differences: Vec::new(),
+            recorded: None,
             notes: Vec::new(),
             programmed: false,
             elapsed: Duration::ZERO,
@@ -207,6 +228,7 @@ impl Changer {
             Answer::Changed(changed) => Ok(Outcome {
                 revision: changed.record.revision,
                 differences: changed.record.differences(),
+                recorded: Some(Offset::first(changed.record.revision)),
                 deadline: changed.deadline,
                 leader,
                 ..rest
@@ -247,18 +269,41 @@ impl Changer {
     }
 }
 
+/// Whether `action` may take the site from `before` to `after`.
+pub(in crate::api) async fn check_capacity(
+    action: &Action,
+    before: &Arc<Topology>,
+    after: &Arc<Topology>,
+) -> Result<(), Failure> {
+    let check: fn(&Topology, &Topology) -> Result<(), Excess> = match action {
+        Action::Change(_) => capacity::check,
+        // What was stored once may come back, as long as it can be read.
+        Action::Rollback { .. } | Action::Restore(_) => capacity::check_size,
+        _ => return Ok(()),
+    };
+    let (before, after) = (Arc::clone(before), Arc::clone(after));
+    in_background(move || check(&before, &after)).await?.map_err(|excess| exceeded(&excess))
+}
+
 impl Outcome {
-    /// As the answer of every change but Apply.
-    pub(super) fn into_response(self) -> proto::v1::ChangeResponse {
-        proto::v1::ChangeResponse {
+    /// As an answer that fits into `room`.
+    pub(super) fn into_response(self, mut room: Room) -> proto::v1::ChangeResponse {
+        let mut response = proto::v1::ChangeResponse {
             revision: self.revision.0,
-            differences: self.differences.iter().map(Into::into).collect(),
             programmed: self.programmed,
             elapsed: Some(wire::duration(self.elapsed)),
-            notes: self.notes,
-            resource: None,
             leader: self.leader,
             silent_hosts: self.silent,
+            ..Default::default()
+        };
+        room.spend(response.encoded_len());
+        response.notes = room.notes(self.notes);
+        let listed = room.list(&self.differences, self.recorded);
+        response.notes.extend(listed.note());
+        proto::v1::ChangeResponse {
+            differences: listed.differences,
+            omitted: listed.omitted,
+            ..response
         }
     }
 }

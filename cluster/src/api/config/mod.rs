@@ -1,6 +1,8 @@
 //! The service `GatewayConfig`.
 
+mod answer;
 mod change;
+mod document;
 mod draft;
 mod read;
 mod service;
@@ -12,8 +14,8 @@ use std::time::Duration;
 use bridge_model::replicated::{
     Action, Author, Change, Edit, Guards, Presence, Replicated, RequestId,
 };
-use bridge_model::site;
 use bridge_model::topology::{ObjectRef, Prune, Topology};
+use bridge_model::truncation::{Baseline, Tolerance, Truncation};
 use bridge_model::types::Revision;
 use prost::Message;
 use proto::failure::Failure;
@@ -21,18 +23,18 @@ use proto::field::{self, bad};
 use proto::resource;
 use proto::v1::batch_change_request::step::Step;
 use proto::v1::{self, ErrorReason};
-use tokio::sync::{Semaphore, watch as channel};
-use tokio::task::spawn_blocking;
+use tokio::sync::watch as channel;
 use tonic::{Extensions, Response, Status};
 
+pub(super) use self::answer::Room;
+pub(super) use self::change::check_capacity;
 use self::change::{Changer, Outcome, Plan, Rejected, Terms};
+pub use self::document::{exceeded, read_whole, truncated};
 use self::draft::{Asked, Draft, NoDraft};
 use super::caller::Door;
 use super::{Backend, LocalHost, failures, wire};
 use crate::security::audit::Audit;
 
-/// The most watches at once.
-const WATCHES: usize = 256;
 /// How often a masked update is made again because the object changed meanwhile.
 const ATTEMPTS: usize = 8;
 /// For how long a change may be on trial.
@@ -44,7 +46,7 @@ const TRIAL: std::ops::RangeInclusive<Duration> =
 pub struct ConfigService {
     changer: Changer,
     door: Door,
-    watches: Arc<Semaphore>,
+    watches: Arc<watch::Quotas>,
     stopping: channel::Receiver<bool>,
 }
 
@@ -57,7 +59,7 @@ impl ConfigService {
         audit: Option<Audit>,
         stopping: channel::Receiver<bool>,
     ) -> Self {
-        let watches = Arc::new(Semaphore::new(WATCHES));
+        let watches = Arc::new(watch::Quotas::new());
         let door = Door { backend: Arc::clone(&backend), audit };
         Self { changer: Changer { backend, host }, door, watches, stopping }
     }
@@ -149,11 +151,17 @@ impl ConfigService {
     }
 
     /// The answer to a change of one object, with the object after it.
-    fn answer(&self, outcome: Outcome, object: Option<ObjectRef>) -> Response<v1::ChangeResponse> {
+    fn answer(
+        &self,
+        outcome: Outcome,
+        object: Option<ObjectRef>,
+        mut room: Room,
+    ) -> Response<v1::ChangeResponse> {
         let state = self.backend().state();
         let resource =
             object.and_then(|object| read::one(&state, self.backend(), self.host(), &object));
-        Response::new(v1::ChangeResponse { resource, ..outcome.into_response() })
+        room.spend(resource.as_ref().map_or(0, Message::encoded_len));
+        Response::new(v1::ChangeResponse { resource, ..outcome.into_response(room) })
     }
 
     /// What a document says, laid over the site unless it is pruned.
@@ -166,19 +174,21 @@ impl ConfigService {
             "" => "document".to_owned(),
             name => name.chars().take(256).collect(),
         };
-        let (text, prune) = (request.document.clone(), request.prune);
-        let base = Arc::clone(&state.topology);
-        // Reading a large document takes a while, and other requests are not to wait for it.
-        let parsed = spawn_blocking(move || {
-            if prune {
-                site::parse(&source, &text)
-            } else {
-                site::parse_over(&source, &text, &base)
+        let text = request.document.clone();
+        let (prune, allow_empty) = (request.prune, request.allow_empty);
+        let (site, host) = (Arc::clone(&state.topology), Arc::clone(&self.changer.host));
+        in_background(move || {
+            if !prune {
+                return document::read_part(&source, &text, &site);
             }
-        });
-        let parsed =
-            parsed.await.map_err(|error| Failure::new(ErrorReason::Internal, error.to_string()))?;
-        parsed.map_err(|errors| failures::site(&errors))
+            if allow_empty && Truncation::of(&text).is_some_and(|found| found.is_empty()) {
+                return Ok(Topology::default());
+            }
+            let last = host.document_before(&text);
+            let (last_document, tolerance) = (last.as_deref(), Tolerance::HalfOfSite);
+            read_whole(&source, &text, &Baseline { site: &site, last_document, tolerance })
+        })
+        .await?
     }
 
     async fn apply_document(
@@ -203,21 +213,27 @@ impl ConfigService {
                 let document = parsed?;
                 let is_whole =
                     request.prune || state.topology.merge(&document, Prune::Keep) == document;
-                terms.text = is_whole.then(|| request.document.clone());
+                let is_suspect = Truncation::of(&request.document).is_some();
+                terms.text = (is_whole && !is_suspect).then(|| request.document.clone());
                 terms.overwrites = request.prune;
                 change.edits = edits(document, request.prune);
-                change.guards.revision = wire::revision(request.expected_revision);
+                // It was found harmless for this revision only, and this member may lag behind.
+                let harmless_at = is_suspect && request.prune && !request.allow_empty;
+                change.guards.revision = wire::revision(request.expected_revision)
+                    .or(harmless_at.then_some(state.revision));
             }
         }
         self.changer.change(change, terms).await.map_err(|rejected| rejected.failure)
     }
 
     async fn load_file(&self, terms: Terms) -> Result<Outcome, Failure> {
-        let (site, text) = self.host().site_file().await?;
+        let state = self.backend().state();
+        let (site, text) = self.host().site_file(Arc::clone(&state.topology)).await?;
         // A file that says what is the case needs no guard.
-        let revision = self.host().site_file_revision(&text);
-        let revision = revision.filter(|_| *self.backend().state().topology != site);
-        let guards = Guards { revision, etags: Vec::new() };
+        let revision = self.host().site_file_revision(&text).filter(|_| *state.topology != site);
+        // It was found harmless for this revision only, and this member may lag behind.
+        let harmless_at = Truncation::of(&text).map(|_| state.revision);
+        let guards = Guards { revision: revision.or(harmless_at), etags: Vec::new() };
         let terms = Terms { overwrites: true, text: Some(text), ..terms };
         let edits = vec![Edit::Replace(Box::new(site))];
         let change = Change { edits, guards, trial: None };
@@ -273,6 +289,14 @@ impl ConfigService {
         let state = self.backend().state();
         if state.trial.is_some() { Ok(state) } else { self.backend().read().await }
     }
+}
+
+/// Does work whose time grows with the site, so that other requests and consensus do not wait for it.
+async fn in_background<T: Send + 'static>(
+    work: impl FnOnce() -> T + Send + 'static,
+) -> Result<T, Failure> {
+    let done = tokio::task::spawn_blocking(work).await;
+    done.map_err(|error| Failure::new(ErrorReason::Internal, error.to_string()))
 }
 
 /// The object that a resource is about. The name may be left out where the spec has it.

@@ -1,17 +1,21 @@
 //! Objects with their status, and the history.
 
 use std::collections::HashMap;
+use std::ops::Bound;
 use std::sync::Arc;
 
-use bridge_model::replicated::{Etag, MemberRole, Record, Replicated, Stamp};
+use bridge_model::replicated::{Etag, Forgotten, MemberRole, Record, Replicated, Stamp};
 use bridge_model::topology::{Kind, ObjectRef};
 use bridge_model::types::{Name, Revision};
-use proto::failure::BadField;
+use prost::Message as _;
+use proto::failure::Failure;
 use proto::field::bad;
 use proto::{replicated, resource, v1};
 
-use super::super::page::page;
+use super::super::page::{key_before, page, token_after};
 use super::super::{Backend, LocalHost, wire};
+use super::answer::{ELEMENT_BYTES, Listed, OMITTED_BYTES, Offset, Room};
+use super::watch::compacted;
 
 /// The revisions on one page if the request does not say.
 const REVISIONS_DEFAULT: usize = 50;
@@ -65,6 +69,36 @@ impl<'a> Statuses<'a> {
             create_revision: stamp.map(|stamp| stamp.created.0).unwrap_or_default(),
             update_revision: changed.0,
         });
+    }
+
+    /// One page of the objects of a kind, with their status: at most `len`, and as many as fit.
+    pub(super) fn list(
+        &self,
+        kind: Kind,
+        token: &str,
+        len: usize,
+        mut room: Room,
+    ) -> Result<v1::ListResourcesResponse, Failure> {
+        let (state, listing) = (self.state, kind.collection());
+        let last_name = key_before(listing, token)?;
+        let last = last_name.map(|name| resource::object("page_token", name)).transpose()?;
+        let last = last.unwrap_or_else(|| ObjectRef::new(kind, ""));
+        // Stamps are in the order of the objects' names.
+        let stamps = state.stamps.range((Bound::Excluded(last), Bound::Unbounded));
+        let mut page =
+            v1::ListResourcesResponse { revision: state.revision.0, ..Default::default() };
+        for (name, stamp) in stamps.take_while(|(name, _)| name.kind == kind) {
+            let Some(object) = state.topology.object(name) else { continue };
+            let mut resource = v1::Resource::from(&object);
+            self.complete(&mut resource, Some(*stamp));
+            let fits = room.try_spend(resource.encoded_len()) && page.resources.len() < len;
+            if let Some(last) = page.resources.last().filter(|_| !fits) {
+                page.next_page_token = token_after(listing, &last.name);
+                break;
+            }
+            page.resources.push(resource);
+        }
+        Ok(page)
     }
 
     fn effective_mtu(&self, name: &str) -> Option<u32> {
@@ -123,38 +157,21 @@ pub(super) fn one(
     Some(resource)
 }
 
-/// One page of the objects of a kind, with their status.
-pub(super) fn list(
-    state: &Replicated,
-    backend: &dyn Backend,
-    host: &dyn LocalHost,
-    kind: Kind,
-    place: (&str, usize),
-) -> Result<(Vec<v1::Resource>, String), BadField> {
-    let mut resources = resource::resources(&state.topology, kind);
-    // The order of identities is not that of their texts ("gw/10" and "gw/9"), and a token holds a text.
-    resources.sort_by(|a, b| a.name.cmp(&b.name));
-    let key = |resource: &v1::Resource| resource.name.clone();
-    let (mut resources, next) = page(resources, key, kind.collection(), place)?;
-    let statuses = Statuses::new(state, backend, host);
-    for resource in &mut resources {
-        let object = resource::object("name", &resource.name)?;
-        statuses.complete(resource, state.stamps.get(&object).copied());
-    }
-    Ok((resources, next))
-}
-
 /// One page of the history, newest first.
 pub(super) fn revisions(
     state: &Replicated,
     request: &v1::ListRevisionsRequest,
-) -> Result<v1::ListRevisionsResponse, BadField> {
+    mut room: Room,
+) -> Result<v1::ListRevisionsResponse, Failure> {
+    if let Some(offset) = Offset::from_token(&request.page_token) {
+        return further_differences(state, offset, room);
+    }
     let len = match usize::try_from(request.page_size) {
         Ok(0) => REVISIONS_DEFAULT,
         Ok(wanted) => wanted.min(REVISIONS_LIMIT),
         Err(_) => {
             let why = format!("{} is not a page size", request.page_size);
-            return Err(bad("page_size", &format!("{why}: expected 0 to {REVISIONS_LIMIT}")));
+            return Err(bad("page_size", &format!("{why}: expected 0 to {REVISIONS_LIMIT}")).into());
         }
     };
     let object = match request.object.as_str() {
@@ -171,14 +188,54 @@ pub(super) fn revisions(
     let listing = format!("revisions of {}", request.object);
     let (records, next_page_token) =
         page(records, key, &listing, (request.page_token.as_str(), len))?;
+    // Every revision of the page is there; the newest have the first claim to room for differences.
+    let mut revisions: Vec<_> = records.iter().map(|record| summary(state, record)).collect();
+    for revision in &revisions {
+        room.spend(revision.encoded_len() + ELEMENT_BYTES + OMITTED_BYTES);
+    }
+    for (revision, record) in revisions.iter_mut().zip(records) {
+        let listed = room.list(&record.differences(), Some(Offset::first(record.revision)));
+        (revision.differences, revision.omitted) = (listed.differences, listed.omitted);
+    }
+    Ok(v1::ListRevisionsResponse { revisions, next_page_token, oldest: state.history.oldest().0 })
+}
+
+/// A page with one revision and its differences from `offset` on.
+fn further_differences(
+    state: &Replicated,
+    offset: Offset,
+    mut room: Room,
+) -> Result<v1::ListRevisionsResponse, Failure> {
+    let oldest = state.history.oldest();
+    let record = state.history.record(offset.revision).ok_or_else(|| {
+        if offset.revision <= oldest {
+            return compacted(Forgotten { oldest });
+        }
+        let why =
+            format!("this member has no revision {}: ask the one that gave it", offset.revision);
+        bad("page_token", &why).into()
+    })?;
+    let summary = summary(state, record);
+    room.spend(summary.encoded_len());
+    let all = record.differences();
+    let rest = all.get(offset.index..).unwrap_or_default();
+    let mut listed = room.list(rest, Some(offset));
+    if listed.differences.is_empty() {
+        // A page that is too large is better than pages without end.
+        listed = Listed::new(rest.iter().take(1).map(Into::into).collect(), rest, Some(offset));
+    }
+    let Listed { differences, omitted } = listed;
     Ok(v1::ListRevisionsResponse {
-        revisions: records.into_iter().map(|record| revision(state, record)).collect(),
-        next_page_token,
-        oldest: state.history.oldest().0,
+        next_page_token: omitted.as_ref().map(|rest| rest.page_token.clone()).unwrap_or_default(),
+        revisions: vec![v1::RevisionRecord { differences, omitted, ..summary }],
+        oldest: oldest.0,
     })
 }
 
-fn revision(state: &Replicated, record: &Record) -> v1::RevisionRecord {
+/// A record without its differences.
+fn summary(state: &Replicated, record: &Record) -> v1::RevisionRecord {
     let trial = state.trial.filter(|trial| trial.revision == record.revision);
-    replicated::revision_record(record, trial.map(|trial| trial.deadline))
+    let (author, request) = (record.author.clone(), record.request.clone());
+    let bare = Record { author, request, objects: Vec::new(), ..*record };
+    replicated::revision_record(&bare, trial.map(|trial| trial.deadline))
 }

@@ -1,27 +1,30 @@
 //! The methods of `GatewayConfig`: requests in, answers out.
 
-use std::sync::Arc;
-
+use bridge_model::capacity::DOCUMENT_BYTES;
 use bridge_model::replicated::Action;
-use bridge_model::site;
+use bridge_model::truncation;
 use proto::failure::Failure;
 use proto::field::{self, bad};
 use proto::resource;
+use proto::v1;
 use proto::v1::batch_change_request::step::Step;
 use proto::v1::gateway_config_server::GatewayConfig;
-use proto::v1::{self, ErrorReason};
 use tokio_stream::wrappers::ReceiverStream;
 use tonic::{Request, Response, Status};
 
-use super::super::{DOCUMENT_LIMIT, caller, failures, wire};
+use super::super::{caller, failures, wire};
 use super::change::digest;
-use super::{ConfigService, WATCHES, draft, read, reference, terms, trial, watch};
+use super::{ConfigService, Room, draft, in_background, read, reference, terms, trial, watch};
+
+/// The largest piece of an exported document.
+const EXPORT_PIECE_BYTES: usize = 1 << 20;
 
 /// The methods, as the table of roles and the audit log name them.
 mod path {
     pub(super) const APPLY: &str = "/sluice.v1.GatewayConfig/Apply";
     pub(super) const RELOAD: &str = "/sluice.v1.GatewayConfig/Reload";
     pub(super) const EXPORT: &str = "/sluice.v1.GatewayConfig/Export";
+    pub(super) const EXPORT_STREAM: &str = "/sluice.v1.GatewayConfig/ExportStream";
     pub(super) const GET_RESOURCE: &str = "/sluice.v1.GatewayConfig/GetResource";
     pub(super) const LIST_RESOURCES: &str = "/sluice.v1.GatewayConfig/ListResources";
     pub(super) const CREATE: &str = "/sluice.v1.GatewayConfig/CreateResource";
@@ -34,16 +37,33 @@ mod path {
     pub(super) const WATCH: &str = "/sluice.v1.GatewayConfig/Watch";
 }
 
+impl ConfigService {
+    async fn exported(&self) -> Result<v1::ExportResponse, Failure> {
+        let state = self.backend().state();
+        let revision = state.revision.0;
+        let document = in_background(move || truncation::export(&state.topology)).await?;
+        Ok(v1::ExportResponse { revision, document })
+    }
+}
+
 #[tonic::async_trait]
 impl GatewayConfig for ConfigService {
+    type ExportStreamStream =
+        tokio_stream::Iter<std::vec::IntoIter<Result<v1::ExportResponse, Status>>>;
     type WatchStream = ReceiverStream<Result<v1::WatchEvent, Status>>;
 
     async fn apply(
         &self,
         request: Request<v1::ApplyRequest>,
     ) -> Result<Response<v1::ApplyResponse>, Status> {
+        let room = Room::of(&request)?;
         let (_, extensions, request) = request.into_parts();
         let work = async |author| {
+            let bytes = request.document.len();
+            if bytes > DOCUMENT_BYTES {
+                let why = format!("{bytes} bytes are more than the limit of {DOCUMENT_BYTES}");
+                return Err(bad("document", &why).into());
+            }
             // Not of the expected revision: whoever repeats a request has seen what it led to.
             let digest = digest(
                 "Apply",
@@ -55,24 +75,22 @@ impl GatewayConfig for ConfigService {
                 },
             );
             let terms = terms(author, (&request.request_id, digest), request.validate_only)?;
-            let octets = request.document.len();
-            if octets > DOCUMENT_LIMIT {
-                let why = format!("{octets} octets are more than the limit of {DOCUMENT_LIMIT}");
-                return Err(bad("document", &why).into());
-            }
             self.apply_document(&request, trial(&request)?, terms).await
         };
         let asked = (request.request_id.as_str(), &request);
         let outcome = self.door.perform(&extensions, path::APPLY, asked, work).await?;
+        let confirm_deadline = outcome.deadline.map(proto::replicated::timestamp);
+        let answer = outcome.into_response(room);
         Ok(Response::new(v1::ApplyResponse {
-            revision: outcome.revision.0,
-            differences: outcome.differences.iter().map(Into::into).collect(),
-            programmed: outcome.programmed,
-            elapsed: Some(wire::duration(outcome.elapsed)),
-            notes: outcome.notes,
-            confirm_deadline: outcome.deadline.map(proto::replicated::timestamp),
-            leader: outcome.leader,
-            silent_hosts: outcome.silent,
+            revision: answer.revision,
+            differences: answer.differences,
+            programmed: answer.programmed,
+            elapsed: answer.elapsed,
+            notes: answer.notes,
+            confirm_deadline,
+            leader: answer.leader,
+            silent_hosts: answer.silent_hosts,
+            omitted: answer.omitted,
         }))
     }
 
@@ -80,17 +98,17 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::ReloadRequest>,
     ) -> Result<Response<v1::ReloadResponse>, Status> {
+        let room = Room::of(&request)?;
         let (_, extensions, request) = request.into_parts();
         let work =
             async |author| self.load_file(terms(author, ("", 0), request.validate_only)?).await;
         let outcome = self.door.perform(&extensions, path::RELOAD, ("", &request), work).await?;
-        Ok(Response::new(v1::ReloadResponse {
-            revision: outcome.revision.0,
-            differences: outcome.differences.iter().map(Into::into).collect(),
-            programmed: outcome.programmed,
-            elapsed: Some(wire::duration(outcome.elapsed)),
-            notes: outcome.notes,
-        }))
+        let v1::ChangeResponse {
+            revision, differences, programmed, elapsed, notes, omitted, ..
+        } = outcome.into_response(room);
+        let answer =
+            v1::ReloadResponse { revision, differences, programmed, elapsed, notes, omitted };
+        Ok(Response::new(answer))
     }
 
     async fn export(
@@ -98,9 +116,22 @@ impl GatewayConfig for ConfigService {
         request: Request<v1::ExportRequest>,
     ) -> Result<Response<v1::ExportResponse>, Status> {
         caller::may_read(request.extensions(), path::EXPORT)?;
-        let state = self.backend().state();
-        let document = site::to_yaml(&state.topology);
-        Ok(Response::new(v1::ExportResponse { revision: state.revision.0, document }))
+        Ok(Response::new(self.exported().await?))
+    }
+
+    async fn export_stream(
+        &self,
+        request: Request<v1::ExportRequest>,
+    ) -> Result<Response<Self::ExportStreamStream>, Status> {
+        caller::may_read(request.extensions(), path::EXPORT_STREAM)?;
+        let v1::ExportResponse { revision, document } = self.exported().await?;
+        let (mut pieces, mut rest) = (Vec::new(), document.as_str());
+        while !rest.is_empty() {
+            let (piece, after) = rest.split_at(rest.floor_char_boundary(EXPORT_PIECE_BYTES));
+            pieces.push(Ok(v1::ExportResponse { revision, document: piece.to_owned() }));
+            rest = after;
+        }
+        Ok(Response::new(tokio_stream::iter(pieces)))
     }
 
     async fn get_resource(
@@ -120,21 +151,20 @@ impl GatewayConfig for ConfigService {
         request: Request<v1::ListResourcesRequest>,
     ) -> Result<Response<v1::ListResourcesResponse>, Status> {
         caller::may_read(request.extensions(), path::LIST_RESOURCES)?;
+        let room = Room::of(&request)?;
         let request = request.into_inner();
         let kind = resource::kind("kind", request.kind)?;
         let len = field::page_len("page_size", request.page_size)?;
         let state = self.backend().state();
-        let place = (request.page_token.as_str(), len);
-        let (resources, next_page_token) =
-            read::list(&state, self.backend(), self.host(), kind, place)?;
-        let revision = state.revision.0;
-        Ok(Response::new(v1::ListResourcesResponse { resources, next_page_token, revision }))
+        let statuses = read::Statuses::new(&state, self.backend(), self.host());
+        Ok(Response::new(statuses.list(kind, &request.page_token, len, room)?))
     }
 
     async fn create_resource(
         &self,
         request: Request<v1::CreateResourceRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
+        let room = Room::of(&request)?;
         let (_, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let object = request.resource.as_ref().and_then(reference);
@@ -145,13 +175,14 @@ impl GatewayConfig for ConfigService {
         };
         let asked = (id.as_str(), &request);
         let outcome = self.door.perform(&extensions, path::CREATE, asked, work).await?;
-        Ok(self.answer(outcome, object))
+        Ok(self.answer(outcome, object, room))
     }
 
     async fn update_resource(
         &self,
         request: Request<v1::UpdateResourceRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
+        let room = Room::of(&request)?;
         let (_, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let object = request.resource.as_ref().and_then(reference);
@@ -162,13 +193,14 @@ impl GatewayConfig for ConfigService {
         };
         let asked = (id.as_str(), &request);
         let outcome = self.door.perform(&extensions, path::UPDATE, asked, work).await?;
-        Ok(self.answer(outcome, object))
+        Ok(self.answer(outcome, object, room))
     }
 
     async fn delete_resource(
         &self,
         request: Request<v1::DeleteResourceRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
+        let room = Room::of(&request)?;
         let (_, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let (step, validate_only) = (Step::Delete(request.clone()), request.validate_only);
@@ -178,13 +210,14 @@ impl GatewayConfig for ConfigService {
         };
         let asked = (id.as_str(), &request);
         let outcome = self.door.perform(&extensions, path::DELETE, asked, work).await?;
-        Ok(Response::new(outcome.into_response()))
+        Ok(Response::new(outcome.into_response(room)))
     }
 
     async fn batch_change(
         &self,
         request: Request<v1::BatchChangeRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
+        let room = Room::of(&request)?;
         let (_, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let expected = std::mem::take(&mut request.expected_revision);
@@ -195,7 +228,7 @@ impl GatewayConfig for ConfigService {
         };
         let asked = (id.as_str(), &request);
         let outcome = self.door.perform(&extensions, path::BATCH, asked, work).await?;
-        Ok(Response::new(outcome.into_response()))
+        Ok(Response::new(outcome.into_response(room)))
     }
 
     async fn confirm(
@@ -221,6 +254,7 @@ impl GatewayConfig for ConfigService {
         &self,
         request: Request<v1::RollbackRequest>,
     ) -> Result<Response<v1::ChangeResponse>, Status> {
+        let room = Room::of(&request)?;
         let (_, extensions, mut request) = request.into_parts();
         let id = std::mem::take(&mut request.request_id);
         let without = v1::RollbackRequest { expected_revision: 0, ..request.clone() };
@@ -231,7 +265,7 @@ impl GatewayConfig for ConfigService {
         };
         let asked = (id.as_str(), &request);
         let outcome = self.door.perform(&extensions, path::ROLLBACK, asked, work).await?;
-        Ok(Response::new(outcome.into_response()))
+        Ok(Response::new(outcome.into_response(room)))
     }
 
     async fn list_revisions(
@@ -239,7 +273,9 @@ impl GatewayConfig for ConfigService {
         request: Request<v1::ListRevisionsRequest>,
     ) -> Result<Response<v1::ListRevisionsResponse>, Status> {
         caller::may_read(request.extensions(), path::LIST_REVISIONS)?;
-        Ok(Response::new(read::revisions(&self.backend().state(), request.get_ref())?))
+        let (state, room) = (self.backend().state(), Room::of(&request)?);
+        let page = in_background(move || read::revisions(&state, request.get_ref(), room));
+        Ok(Response::new(page.await??))
     }
 
     async fn watch(
@@ -248,16 +284,10 @@ impl GatewayConfig for ConfigService {
     ) -> Result<Response<Self::WatchStream>, Status> {
         caller::may_read(request.extensions(), path::WATCH)?;
         let wanted = watch::Wanted::new(request.get_ref())?;
-        let permit = Arc::clone(&self.watches).try_acquire_owned().map_err(|_| {
-            let message = format!("{WATCHES} watches are open: end one, or ask another member");
-            Failure::new(ErrorReason::Overloaded, message)
-        })?;
+        let consumer = caller::remote_role(request.extensions())
+            .map_or(watch::Consumer::Local, watch::Consumer::Remote);
+        let permit = self.watches.take(consumer)?;
         let (states, stopping) = (self.backend().follow(), self.stopping.clone());
-        let consumer = if caller::is_remote(request.extensions()) {
-            watch::Consumer::Remote
-        } else {
-            watch::Consumer::Local
-        };
         let events = watch::start(wanted, states, stopping, permit, consumer)?;
         Ok(Response::new(ReceiverStream::new(events)))
     }

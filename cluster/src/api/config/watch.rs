@@ -1,26 +1,30 @@
-//! Changes as they happen. Each watch has a place in the history and a short queue; what the consumer
-//! has not taken yet stays in the history, and when that has forgotten it, everything is listed anew.
-//! So a slow consumer costs no memory and misses nothing.
+//! Changes as they happen. Each watch has a [`Cursor`] into the history and a short queue. What the
+//! consumer has not taken yet stays in the history, and when that has forgotten it, everything is listed
+//! anew. So a slow consumer costs little memory and misses nothing.
+
+mod cursor;
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::replicated::{Etag, Forgotten, Record, Replicated};
+use bridge_model::replicated::{ApiRole, Forgotten, Replicated};
 use bridge_model::topology::Kind;
 use bridge_model::types::Revision;
 use proto::failure::Failure;
 use proto::field::bad;
+use proto::limits::WATCHES;
 use proto::resource;
 use proto::v1::{self, ErrorReason};
-use tokio::sync::{OwnedSemaphorePermit, mpsc, watch};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::Instant;
 use tonic::Status;
 
+use self::cursor::{Cursor, event};
 use super::super::wire;
 
 /// Events that wait in the queue of one watch.
-const QUEUE: usize = 64;
+const QUEUE: usize = 4;
 /// The shortest time between two events that say only how far the consumer is.
 const PROGRESS_MIN: Duration = Duration::from_millis(100);
 
@@ -52,9 +56,46 @@ impl Wanted {
         let kinds = kinds.collect::<Result<_, _>>()?;
         Ok(Self { start: Revision(request.start_revision), kinds, progress })
     }
+}
 
-    fn has(&self, kind: Kind) -> bool {
-        self.kinds.is_empty() || self.kinds.contains(&kind)
+/// Where the consumer is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Consumer {
+    /// On this host.
+    Local,
+    /// Elsewhere, with a credential of this role.
+    Remote(ApiRole),
+}
+
+/// The watches that may still be opened. Each role and the local socket has its own, so that none can
+/// lock another out.
+#[derive(Debug)]
+pub(super) struct Quotas {
+    local: Arc<Semaphore>,
+    viewers: Arc<Semaphore>,
+    provisioners: Arc<Semaphore>,
+    admins: Arc<Semaphore>,
+}
+
+impl Quotas {
+    pub(super) fn new() -> Self {
+        let quota = || Arc::new(Semaphore::new(WATCHES));
+        Self { local: quota(), viewers: quota(), provisioners: quota(), admins: quota() }
+    }
+
+    /// The right to one watch.
+    pub(super) fn take(&self, consumer: Consumer) -> Result<OwnedSemaphorePermit, Failure> {
+        let (quota, whose) = match consumer {
+            Consumer::Local => (&self.local, "the local socket"),
+            Consumer::Remote(ApiRole::Viewer) => (&self.viewers, "viewers"),
+            Consumer::Remote(ApiRole::Provisioner) => (&self.provisioners, "provisioners"),
+            Consumer::Remote(ApiRole::Admin) => (&self.admins, "admins"),
+        };
+        Arc::clone(quota).try_acquire_owned().map_err(|_| {
+            let message =
+                format!("{WATCHES} watches of {whose} are open: end one, or ask another member");
+            Failure::new(ErrorReason::Overloaded, message).with("limit", &WATCHES)
+        })
     }
 }
 
@@ -70,22 +111,12 @@ enum Woken {
     Gone,
 }
 
-/// Where the consumer is.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Consumer {
-    /// On this host.
-    Local,
-    /// Elsewhere: it had to show who it is.
-    Remote,
-}
-
 struct Watcher {
-    wanted: Wanted,
+    cursor: Cursor,
+    progress: Option<Duration>,
     states: watch::Receiver<Arc<Replicated>>,
     stopping: watch::Receiver<bool>,
     events: mpsc::Sender<Result<v1::WatchEvent, Status>>,
-    /// The first revision that was not told yet.
-    next: Revision,
     /// When it ends by itself.
     ends: Option<Instant>,
 }
@@ -96,28 +127,25 @@ struct Watcher {
 /// The history does not reach back to where it is to begin.
 pub(super) fn start(
     wanted: Wanted,
-    mut states: watch::Receiver<Arc<Replicated>>,
+    states: watch::Receiver<Arc<Replicated>>,
     stopping: watch::Receiver<bool>,
     permit: OwnedSemaphorePermit,
     consumer: Consumer,
 ) -> Result<Events, Failure> {
-    let state = Arc::clone(&states.borrow_and_update());
-    if wanted.start.0 != 0 {
-        state.history.since(wanted.start).map_err(compacted)?;
-    }
+    let Wanted { start, kinds, progress } = wanted;
+    let cursor = Cursor::new(&states.borrow(), start, kinds).map_err(compacted)?;
     let (events, receiver) = mpsc::channel(QUEUE);
-    let next = wanted.start;
-    let ends = (consumer == Consumer::Remote).then(|| Instant::now() + LASTS);
-    let watcher = Watcher { wanted, states, stopping, events, next, ends };
+    let ends = (consumer != Consumer::Local).then(|| Instant::now() + LASTS);
+    let watcher = Watcher { cursor, progress, states, stopping, events, ends };
     tokio::spawn(async move {
         // That the consumer went away is how most watches end.
-        let _ = watcher.run(state).await;
+        let _ = watcher.run().await;
         drop(permit);
     });
     Ok(receiver)
 }
 
-fn compacted(forgotten: Forgotten) -> Failure {
+pub(super) fn compacted(forgotten: Forgotten) -> Failure {
     let message = format!(
         "{forgotten}: list the objects again (start_revision 0), or begin after revision {}",
         forgotten.oldest
@@ -126,34 +154,35 @@ fn compacted(forgotten: Forgotten) -> Failure {
 }
 
 impl Watcher {
-    async fn run(mut self, state: Arc<Replicated>) -> Result<(), Gone> {
-        let mut cluster = state.cluster;
+    async fn run(mut self) -> Result<(), Gone> {
         let mut told = Instant::now();
-        if self.next.0 == 0 {
-            self.list(&state).await?;
-        }
-        drop(state);
         loop {
-            // While the queue was full the state went on: only the newest one counts, and nothing of an
-            // older one is held.
             let state = Arc::clone(&self.states.borrow_and_update());
-            if state.cluster == cluster {
-                self.tell_changes(&state, &mut told).await?;
-            } else {
-                // This host joined another cluster: revisions begin anew.
-                cluster = state.cluster;
-                self.list(&state).await?;
-                told = Instant::now();
-            }
+            let batch = self.cursor.advance(&state);
+            // Sending may wait for ever.
             drop(state);
-            let progress = self.wanted.progress.map(|every| told + every);
-            match self.wait(progress).await {
+            let batch = match batch {
+                Ok(batch) => batch,
+                Err(forgotten) => return self.send(Err(compacted(forgotten).into())).await,
+            };
+            if !batch.is_empty() {
+                for event in batch {
+                    self.send(Ok(event)).await?;
+                }
+                told = Instant::now();
+                // It ends only between revisions, where the consumer can resume.
+                if !self.cursor.is_between_revisions() {
+                    continue;
+                }
+                self.states.mark_changed();
+            }
+            match self.wait(self.progress.map(|every| told + every)).await {
                 Woken::Changed => {}
                 Woken::Gone => return Err(Gone),
                 Woken::Stopping => return self.end("sluiced is stopping").await,
                 Woken::Over => return self.end("this watch has lasted an hour").await,
                 Woken::Quiet => {
-                    let event = v1::WatchEvent { progress: true, ..event(self.before()) };
+                    let event = v1::WatchEvent { progress: true, ..event(self.cursor.revision()) };
                     self.send(Ok(event)).await?;
                     told = Instant::now();
                 }
@@ -181,75 +210,9 @@ impl Watcher {
         }
     }
 
-    /// The newest revision that was told.
-    fn before(&self) -> Revision {
-        Revision(self.next.0.saturating_sub(1))
-    }
-
-    async fn tell_changes(
-        &mut self,
-        state: &Arc<Replicated>,
-        told: &mut Instant,
-    ) -> Result<(), Gone> {
-        if state.revision < self.next {
-            return Ok(());
-        }
-        let Ok(records) = state.history.since(self.next) else {
-            self.list(state).await?;
-            *told = Instant::now();
-            return Ok(());
-        };
-        for record in records {
-            for event in self.changes(&record) {
-                self.send(Ok(event)).await?;
-                *told = Instant::now();
-            }
-            self.next = Revision(record.revision.0.saturating_add(1));
-        }
-        self.next = self.next.max(Revision(state.revision.0.saturating_add(1)));
-        Ok(())
-    }
-
-    fn changes(&self, record: &Record) -> Vec<v1::WatchEvent> {
-        let wanted = record.objects.iter().filter(|change| self.wanted.has(change.object.kind));
-        wanted
-            .map(|change| {
-                let resource = change.after.as_ref().map(v1::Resource::from);
-                let removed = resource.is_none();
-                let name = change.object.to_string();
-                let mut resource =
-                    resource.unwrap_or_else(|| v1::Resource { name, ..Default::default() });
-                if !removed {
-                    resource.etag = resource::etag_text(Etag(record.revision));
-                }
-                v1::WatchEvent { resource: Some(resource), removed, ..event(record.revision) }
-            })
-            .collect()
-    }
-
-    async fn list(&mut self, state: &Replicated) -> Result<(), Gone> {
-        let resync = v1::WatchEvent { resync: true, ..event(state.revision) };
-        for kind in Kind::ALL.iter().copied().filter(|kind| self.wanted.has(*kind)) {
-            for mut resource in resource::resources(&state.topology, kind) {
-                let object = resource::object("name", &resource.name).ok();
-                let stamp = object.and_then(|object| state.stamps.get(&object));
-                resource.etag =
-                    stamp.map(|stamp| resource::etag_text(Etag(stamp.changed))).unwrap_or_default();
-                let event = v1::WatchEvent { resource: Some(resource), ..resync.clone() };
-                self.send(Ok(event)).await?;
-            }
-        }
-        self.next = Revision(state.revision.0.saturating_add(1));
-        self.send(Ok(resync)).await
-    }
-
     async fn send(&self, event: Result<v1::WatchEvent, Status>) -> Result<(), Gone> {
         self.events.send(event).await.map_err(|_| Gone)
     }
-}
-
-fn event(revision: Revision) -> v1::WatchEvent {
-    v1::WatchEvent { revision: revision.0, ..Default::default() }
 }
 
 async fn until(moment: Option<Instant>) {
@@ -261,9 +224,11 @@ async fn until(moment: Option<Instant>) {
 
 #[cfg(test)]
 mod tests {
-    use tokio::sync::Semaphore;
+    use bridge_model::replicated::{Action, Author};
 
     use super::*;
+    use crate::api::Backend as _;
+    use crate::api::testing::FakeMember;
 
     #[tokio::test(start_paused = true)]
     async fn a_remote_watch_ends_after_an_hour_and_a_local_one_does_not() {
@@ -275,7 +240,8 @@ mod tests {
             let place = Arc::clone(&places).try_acquire_owned().unwrap();
             start(wanted, states.subscribe(), stopping.subscribe(), place, consumer).unwrap()
         };
-        let (mut remote, mut local) = (begin(Consumer::Remote), begin(Consumer::Local));
+        let (mut remote, mut local) =
+            (begin(Consumer::Remote(ApiRole::Viewer)), begin(Consumer::Local));
         assert!(remote.recv().await.unwrap().unwrap().resync);
         assert!(local.recv().await.unwrap().unwrap().resync);
         let began = Instant::now();
@@ -288,5 +254,45 @@ mod tests {
         tokio::time::sleep(LASTS).await;
         assert!(local.try_recv().is_err(), "nothing happened, and it goes on");
         assert_eq!(places.available_permits(), 1);
+    }
+
+    #[test]
+    fn viewers_that_use_up_their_watches_leave_those_of_everybody_else() {
+        let quotas = Quotas::new();
+        let viewer = Consumer::Remote(ApiRole::Viewer);
+        let mut open: Vec<_> = (0..WATCHES).map(|_| quotas.take(viewer).unwrap()).collect();
+
+        assert_eq!(quotas.take(viewer).unwrap_err().reason, ErrorReason::Overloaded);
+        let others = [ApiRole::Provisioner, ApiRole::Admin].map(Consumer::Remote);
+        for other in others.into_iter().chain([Consumer::Local]) {
+            assert!(quotas.take(other).is_ok(), "{other:?}");
+        }
+        open.pop();
+        assert!(quotas.take(viewer).is_ok());
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_stalled_watch_keeps_no_old_state_alive() {
+        let member = FakeMember::new();
+        let bridges = (0..1000).map(|at| format!("{{name: b{at}}}")).collect::<Vec<_>>().join(",");
+        let site = bridge_model::site::parse("test", &format!("bridges: [{bridges}]")).unwrap();
+        member.command(Action::Restore(Box::new(site)), Author::default(), None);
+        let stopping = watch::Sender::new(false);
+        let wanted = Wanted::new(&v1::WatchRequest::default()).unwrap();
+        let permit = Quotas::new().take(Consumer::Local).unwrap();
+        let mut events =
+            start(wanted, member.follow(), stopping.subscribe(), permit, Consumer::Local).unwrap();
+        events.recv().await.unwrap().unwrap();
+        let old = Arc::downgrade(&member.state().topology);
+
+        member.command(Action::Restore(Box::default()), Author::default(), None);
+        tokio::time::sleep(Duration::from_secs(1)).await;
+
+        assert!(old.upgrade().is_none());
+        let mut listed = 1;
+        while events.recv().await.unwrap().unwrap().resource.is_some() {
+            listed += 1;
+        }
+        assert_eq!(listed, 1000, "the listing is that of the revision it began with");
     }
 }

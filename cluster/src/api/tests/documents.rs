@@ -106,7 +106,6 @@ async fn what_a_request_expects_and_its_sizes_are_checked() {
     let request_id = "x".repeat(65);
     let request = v1::ApplyRequest { request_id, ..document(MAIL) };
     check(request, ErrorReason::FieldInvalid, "request_id").await;
-    check(document(&"#".repeat(8 * 1024 * 1024 + 1)), ErrorReason::FieldInvalid, "document").await;
     check(on_trial(MAIL, 0), ErrorReason::FieldInvalid, "confirm_timeout").await;
     check(on_trial(MAIL, 24 * 3600 + 1), ErrorReason::FieldInvalid, "confirm_timeout").await;
     check(on_trial(MAIL, -5), ErrorReason::FieldInvalid, "confirm_timeout").await;

@@ -1,0 +1,81 @@
+//! The question before `apply --prune` removes much.
+
+use std::collections::BTreeMap;
+use std::io::{self, IsTerminal as _};
+
+use bridge_model::{capacity, site};
+use proto::v1::ApplyResponse;
+use proto::v1::difference::Kind;
+
+use super::super::Document;
+use super::super::confirm::confirm;
+use super::count;
+use crate::failure::Failure;
+
+/// Removing this many objects is much in a site of any size.
+const MANY: usize = 10;
+/// How many objects of each kind the question names.
+const NAMED: usize = 5;
+
+/// Asks whether `plan` is meant, if it removes much and a person is there.
+pub(super) fn ask_if_much(plan: &ApplyResponse, document: &Document) -> Result<(), Failure> {
+    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+        return Ok(());
+    }
+    question(plan, document).map_or(Ok(()), |question| confirm(&question))
+}
+
+/// The question, if the plan removes many objects or at least half of the site.
+fn question(plan: &ApplyResponse, document: &Document) -> Option<String> {
+    let removed = Some(count(plan, Kind::Removed)).filter(|removed| *removed > 0)?;
+    let after = site::parse(&document.name, &document.text).unwrap_or_default();
+    let staying = capacity::object_count(&after).saturating_sub(count(plan, Kind::Added));
+    if removed < MANY && removed < staying {
+        return None;
+    }
+    let mut by_kind: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
+    let removals = plan.differences.iter().filter(|found| found.kind() == Kind::Removed);
+    for (kind, name) in removals.filter_map(|found| found.object.split_once('/')) {
+        by_kind.entry(kind).or_default().push(name);
+    }
+    let line = |(kind, names): (&str, Vec<&str>)| {
+        let (named, others) = names.split_at(names.len().min(NAMED));
+        let more =
+            if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
+        format!("  {kind}: {}{more}\n", named.join(", "))
+    };
+    let lines = by_kind.into_iter().map(line).collect::<Vec<_>>().concat();
+    let total = removed + staying;
+    Some(format!("--prune removes {removed} of the site's {total} objects:\n{lines}Remove them?"))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn bridges(count: usize) -> String {
+        let names: Vec<String> = (0..count).map(|at| format!("{{name: b{at:02}}}")).collect();
+        format!("bridges: [{}]", names.join(", "))
+    }
+
+    fn asked(before: usize, after: usize) -> Option<String> {
+        let site = |count| site::parse("test", &bridges(count)).unwrap();
+        let differences = site(before).diff(&site(after)).iter().map(Into::into).collect();
+        let plan = ApplyResponse { differences, ..ApplyResponse::default() };
+        question(&plan, &Document { name: "test".to_owned(), text: bridges(after) })
+    }
+
+    #[test]
+    fn ten_objects_or_half_of_the_site_are_much() {
+        let cases = [(50, 41), (50, 40), (7, 4), (6, 3), (1, 0), (0, 0), (3, 30)];
+        let asks = cases.map(|(before, after)| asked(before, after).is_some());
+        assert_eq!(asks, [false, true, false, true, true, false, false]);
+    }
+
+    #[test]
+    fn the_question_names_what_goes() {
+        let expected = "--prune removes 7 of the site's 9 objects:\n  \
+                        bridges: b02, b03, b04, b05, b06 and 2 more\nRemove them?";
+        assert_eq!(asked(9, 2).unwrap(), expected);
+    }
+}

@@ -1,0 +1,45 @@
+//! Reads site documents, and refuses those that are too large or look like an accident.
+
+use bridge_model::capacity::{self, Excess};
+use bridge_model::site;
+use bridge_model::text::Escaped;
+use bridge_model::topology::Topology;
+use bridge_model::truncation::{Baseline, Tolerance, Truncation};
+use proto::failure::Failure;
+use proto::v1::ErrorReason;
+
+use super::super::failures;
+
+/// The site that a document is to replace the whole of `baseline.site` with.
+pub fn read_whole(source: &str, text: &str, baseline: &Baseline<'_>) -> Result<Topology, Failure> {
+    capacity::check_entries(baseline.site, text).map_err(|excess| exceeded(&excess))?;
+    let parsed = site::parse(source, text);
+    baseline
+        .check(text, parsed.as_ref().ok())
+        .map_err(|truncation| truncated(source, &truncation, baseline.tolerance))?;
+    parsed.map_err(|errors| failures::site(&errors))
+}
+
+/// The objects of a document that is to be merged into `base`.
+pub(super) fn read_part(source: &str, text: &str, base: &Topology) -> Result<Topology, Failure> {
+    capacity::check_entries(base, text).map_err(|excess| exceeded(&excess))?;
+    site::parse_over(source, text, base).map_err(|errors| failures::site(&errors))
+}
+
+/// The document `source` is empty or cut off.
+pub fn truncated(source: &str, truncation: &Truncation, tolerance: Tolerance) -> Failure {
+    let repair = match tolerance {
+        Tolerance::OneObject => "Delete the file to have it written again from the cluster's store",
+        Tolerance::HalfOfSite => "Check how the document was made",
+    };
+    let (name, help) = (Escaped(source), truncation.help());
+    let message = format!("{name} {truncation}; the site stays as it is. {repair}; {help}");
+    Failure::new(ErrorReason::SiteInvalid, message)
+        .with("source", &source)
+        .with("truncation", &truncation.code())
+}
+
+/// The site would grow past a limit.
+pub fn exceeded(excess: &Excess) -> Failure {
+    Failure::new(ErrorReason::LimitExceeded, excess.to_string()).with("limit", &excess.limit())
+}

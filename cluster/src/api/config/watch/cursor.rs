@@ -1,0 +1,300 @@
+//! How far a watch is, and the events that come next.
+//!
+//! A cursor refers to no state. Each batch is read from the newest one, so a consumer that stops reading
+//! keeps no old site alive.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Bound;
+use std::sync::Arc;
+
+use bridge_model::replicated::{ClusterId, Etag, Forgotten, Object, Record, Replicated};
+use bridge_model::topology::{Kind, ObjectRef};
+use bridge_model::types::Revision;
+use prost::Message as _;
+use proto::{resource, v1};
+
+/// The most events that are prepared ahead of the consumer ...
+const BATCH_EVENTS: usize = 128;
+/// ... and the size after which a batch ends.
+const BATCH_BYTES: usize = 32 << 10;
+
+#[derive(Debug)]
+pub(super) struct Cursor {
+    /// Empty: all.
+    kinds: BTreeSet<Kind>,
+    cluster: ClusterId,
+    position: Position,
+}
+
+#[derive(Debug)]
+enum Position {
+    /// Listing the objects as they were at `revision`.
+    Listing { revision: Revision, after: Option<ObjectRef> },
+    /// `sent` changes of the first record from revision `next` on are behind it.
+    Following { next: Revision, sent: usize },
+}
+
+#[derive(Debug, Default)]
+struct Batch {
+    events: Vec<v1::WatchEvent>,
+    bytes: usize,
+}
+
+impl Batch {
+    fn push(&mut self, event: v1::WatchEvent) {
+        self.bytes += event.encoded_len();
+        self.events.push(event);
+    }
+
+    const fn is_full(&self) -> bool {
+        self.events.len() >= BATCH_EVENTS || self.bytes >= BATCH_BYTES
+    }
+}
+
+impl Cursor {
+    /// Begins with revision `start`, or with a listing if that is 0.
+    pub(super) fn new(
+        state: &Replicated,
+        start: Revision,
+        kinds: BTreeSet<Kind>,
+    ) -> Result<Self, Forgotten> {
+        let position = if start.0 == 0 {
+            Position::Listing { revision: state.revision, after: None }
+        } else {
+            state.history.since(start)?;
+            Position::Following { next: start, sent: 0 }
+        };
+        Ok(Self { kinds, cluster: state.cluster, position })
+    }
+
+    /// The newest revision that was sent whole, once [`Self::advance`] has nothing more.
+    pub(super) const fn revision(&self) -> Revision {
+        match self.position {
+            Position::Listing { revision, .. } => revision,
+            Position::Following { next, .. } => Revision(next.0.saturating_sub(1)),
+        }
+    }
+
+    /// Whether neither a listing nor a revision is sent in part.
+    pub(super) const fn is_between_revisions(&self) -> bool {
+        matches!(self.position, Position::Following { sent: 0, .. })
+    }
+
+    /// The next events; none if the consumer is up to date.
+    ///
+    /// # Errors
+    /// A listing was begun and cannot be completed. Consumers could not tell a new one from its rest.
+    pub(super) fn advance(&mut self, state: &Replicated) -> Result<Vec<v1::WatchEvent>, Forgotten> {
+        // Revisions begin anew when this host joins another cluster.
+        let since = |revision| {
+            let other_cluster = Forgotten { oldest: state.history.oldest() };
+            (state.cluster == self.cluster).then_some(()).ok_or(other_cluster)?;
+            state.history.since(revision)
+        };
+        let mut batch = Batch::default();
+        match &self.position {
+            Position::Listing { revision, after } => match since(successor(*revision)) {
+                Ok(later) => {
+                    self.position = self.list(state, *revision, after.as_ref(), &later, &mut batch);
+                }
+                Err(forgotten) if after.is_some() => return Err(forgotten),
+                Err(_) => self.list_anew(state, &mut batch),
+            },
+            Position::Following { next, sent } => match since(*next) {
+                Ok(records) => {
+                    let caught_up = successor(state.revision).max(*next);
+                    let stop = self.follow(&records, *sent, &mut batch);
+                    self.position =
+                        stop.unwrap_or(Position::Following { next: caught_up, sent: 0 });
+                }
+                Err(_) => self.list_anew(state, &mut batch),
+            },
+        }
+        Ok(batch.events)
+    }
+
+    fn list_anew(&mut self, state: &Replicated, batch: &mut Batch) {
+        self.cluster = state.cluster;
+        self.position = self.list(state, state.revision, None, &[], batch);
+    }
+
+    fn wants(&self, object: &ObjectRef) -> bool {
+        self.kinds.is_empty() || self.kinds.contains(&object.kind)
+    }
+
+    /// Adds the changes of `records` after the first `sent`. Returns where the batch was full.
+    fn follow(&self, records: &[Arc<Record>], sent: usize, batch: &mut Batch) -> Option<Position> {
+        let mut skipped = sent;
+        for record in records {
+            let changes = record.objects.iter().enumerate().skip(std::mem::take(&mut skipped));
+            for (index, change) in changes.filter(|(_, change)| self.wants(&change.object)) {
+                if batch.is_full() {
+                    return Some(Position::Following { next: record.revision, sent: index });
+                }
+                let resource = change.after.as_ref().map_or_else(
+                    || v1::Resource { name: change.object.to_string(), ..Default::default() },
+                    |object| tagged(object, record.revision),
+                );
+                let removed = change.after.is_none();
+                let resource = Some(resource);
+                batch.push(v1::WatchEvent { resource, removed, ..event(record.revision) });
+            }
+        }
+        None
+    }
+
+    /// Adds the objects that follow `after` as they were at `revision`, before the `later` records.
+    fn list(
+        &self,
+        state: &Replicated,
+        revision: Revision,
+        after: Option<&ObjectRef>,
+        later: &[Arc<Record>],
+        batch: &mut Batch,
+    ) -> Position {
+        let resync = v1::WatchEvent { resync: true, ..event(revision) };
+        let mut after = after.cloned();
+        loop {
+            let versions = self.versions(state, after.as_ref(), later);
+            if versions.is_empty() {
+                batch.push(resync);
+                return Position::Following { next: successor(revision), sent: 0 };
+            }
+            for (name, version) in versions {
+                if batch.is_full() {
+                    return Position::Listing { revision, after };
+                }
+                let resource = match version {
+                    Version::Current(changed) => {
+                        state.topology.object(name).map(|object| tagged(&object, changed))
+                    }
+                    // Its etag is out of date either way.
+                    Version::Replaced(object) => object.map(|object| tagged(object, revision)),
+                };
+                if resource.is_some() {
+                    batch.push(v1::WatchEvent { resource, ..resync.clone() });
+                }
+                after = Some(name.clone());
+            }
+        }
+    }
+
+    /// The next names after `after` that exist now or were changed by the `later` records.
+    fn versions<'a>(
+        &self,
+        state: &'a Replicated,
+        after: Option<&ObjectRef>,
+        later: &'a [Arc<Record>],
+    ) -> BTreeMap<&'a ObjectRef, Version<'a>> {
+        let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
+        let stamps = state.stamps.range::<ObjectRef, _>(range).filter(|(name, _)| self.wants(name));
+        let current = stamps.map(|(name, stamp)| (name, Version::Current(stamp.changed)));
+        let mut versions: BTreeMap<_, _> = current.take(BATCH_EVENTS).collect();
+        // The oldest record has the last word.
+        for record in later.iter().rev() {
+            let behind = record.objects.partition_point(|change| Some(&change.object) <= after);
+            let changes = record.objects.iter().skip(behind);
+            for change in changes.filter(|change| self.wants(&change.object)).take(BATCH_EVENTS) {
+                versions.insert(&change.object, Version::Replaced(change.before.as_ref()));
+                if versions.len() > BATCH_EVENTS {
+                    versions.pop_last();
+                }
+            }
+        }
+        versions
+    }
+}
+
+/// Where to find an object as it was at the revision of a listing.
+enum Version<'a> {
+    /// In the site, unchanged since this revision.
+    Current(Revision),
+    /// In the history; `None` if it did not exist yet.
+    Replaced(Option<&'a Object>),
+}
+
+fn tagged(object: &Object, changed: Revision) -> v1::Resource {
+    v1::Resource { etag: resource::etag_text(Etag(changed)), ..object.into() }
+}
+
+const fn successor(revision: Revision) -> Revision {
+    Revision(revision.0.saturating_add(1))
+}
+
+pub(super) fn event(revision: Revision) -> v1::WatchEvent {
+    v1::WatchEvent { revision: revision.0, ..Default::default() }
+}
+
+#[cfg(test)]
+mod tests {
+    use bridge_model::replicated::{Action, Author, History};
+    use bridge_model::topology::{Bridge, Topology};
+    use rand::rngs::StdRng;
+    use rand::{Rng as _, SeedableRng as _};
+
+    use super::*;
+    use crate::api::Backend as _;
+    use crate::api::testing::{FakeMember, name};
+
+    type Mirror = BTreeMap<String, Option<v1::resource::Spec>>;
+
+    /// Replaces the site by one that shares about half of its bridges with any other.
+    fn shuffle(member: &FakeMember, random: &mut StdRng) {
+        let mut site = Topology::default();
+        for at in 0..4 * BATCH_EVENTS {
+            if random.random() {
+                let bridge = Bridge::new(name(&format!("b{at}")));
+                site.put(Object::Bridge(Bridge { transparent: random.random(), ..bridge }));
+            }
+        }
+        member.command(Action::Restore(Box::new(site)), Author::default(), None);
+    }
+
+    fn mirror_of(state: &Replicated) -> Mirror {
+        let resources = resource::resources(&state.topology, Kind::Bridge).into_iter();
+        resources.map(|resource| (resource.name, resource.spec)).collect()
+    }
+
+    #[test]
+    fn a_listing_shows_one_revision_while_the_site_changes_and_the_changes_follow() {
+        for seed in 0..8 {
+            let (member, mut random) = (FakeMember::new(), StdRng::seed_from_u64(seed));
+            shuffle(&member, &mut random);
+            let first = member.state();
+            let mut cursor = Cursor::new(&first, Revision(0), BTreeSet::new()).unwrap();
+            let (mut mirror, mut listed) = (Mirror::new(), None);
+            for round in 0.. {
+                if round < 4 {
+                    shuffle(&member, &mut random);
+                }
+                let batch = cursor.advance(&member.state()).unwrap();
+                if batch.is_empty() {
+                    break;
+                }
+                for event in batch {
+                    match event.resource {
+                        None => listed = Some(mirror.clone()),
+                        Some(gone) if event.removed => assert!(mirror.remove(&gone.name).is_some()),
+                        Some(resource) => _ = mirror.insert(resource.name, resource.spec),
+                    }
+                }
+            }
+            assert_eq!(listed, Some(mirror_of(&first)), "seed {seed}");
+            assert_eq!(mirror, mirror_of(&member.state()), "seed {seed}");
+        }
+    }
+
+    #[test]
+    fn a_listing_whose_revision_is_forgotten_midway_fails() {
+        let (member, mut random) = (FakeMember::new(), StdRng::seed_from_u64(1));
+        shuffle(&member, &mut random);
+        let mut cursor = Cursor::new(&member.state(), Revision(0), BTreeSet::new()).unwrap();
+        assert_eq!(cursor.advance(&member.state()).unwrap().len(), BATCH_EVENTS);
+
+        shuffle(&member, &mut random);
+        member.replace(|state| state.history = History::new([], state.revision));
+
+        let oldest = member.state().revision;
+        assert_eq!(cursor.advance(&member.state()), Err(Forgotten { oldest }));
+    }
+}

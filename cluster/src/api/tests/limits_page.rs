@@ -1,0 +1,124 @@
+//! Holds the figures of docs/ops/limits.md to the constants that enforce them.
+
+use bridge_model::capacity::{COUNT_LIMITS, DOCUMENT_BYTES, DOCUMENT_VALUES, OBJECT_BYTES};
+use bridge_model::compile::Numbering;
+use bridge_model::lacp::MAX_NODE;
+use bridge_model::topology::{Route, Topology};
+use bridge_model::types::{MemberId, Name, SegmentId};
+use proto::{failure, field, limits};
+
+use crate::transport::{ENTRY_BYTES, MESSAGE_OCTETS};
+
+/// The beginning of a row, and the file and name of a constant that its module does not export.
+const PRIVATE: &[[&str; 3]] = &[
+    ["nesting of a site", "bridge-model/src/site/node/builder.rs", "DEPTH_MAX"],
+    ["nesting of a site", "cluster/src/api/rest/body/screen.rs", "DEPTH_MAX"],
+    ["keys, values and", "bridge-model/src/site/node/builder.rs", "VALUES_MAX"],
+    ["text that the aliases", "bridge-model/src/site/node/builder.rs", "ALIASED_MIB_MAX"],
+    ["key of a site", "bridge-model/src/site/node/builder.rs", "KEY_BYTES_MAX"],
+    ["JSON objects in", "cluster/src/api/rest/body.rs", "OBJECTS_MAX"],
+    ["node file", "pmd-config/src/node/mod.rs", "MAX_BYTES"],
+    ["mistakes that are printed", "bridge-model/src/site/error.rs", "SHOWN_MAX"],
+    ["text repeated", "bridge-model/src/text.rs", "QUOTE_CHARS_MAX"],
+    ["text repeated", "bridge-model/src/text/excerpt.rs", "WINDOW_CHARS"],
+    ["interfaces in the node file", "pmd-config/src/node/mod.rs", "MAX_INTERFACES"],
+    ["workers", "pmd-config/src/plan/cores.rs", "MAX_WORKERS"],
+    ["tunnel peers", "fwd/src/image/build.rs", "MAX_PEERS"],
+    ["the same over all bridges", "fwd/src/image/class.rs", "FIRST_LIMIT"],
+    ["addresses for ARP", "bridge-model/src/underlay/suppress.rs", "CAPACITY"],
+    ["addresses for ARP", "bridge-model/src/underlay/suppress.rs", "CAPACITY_OF_DOMAIN"],
+    ["LLDP neighbours", "daemon/src/neighbors.rs", "LIMIT"],
+    ["steps of a batch", "cluster/src/api/config/draft.rs", "STEP_LIMIT"],
+    ["revisions on a page", "cluster/src/api/config/read.rs", "REVISIONS_LIMIT"],
+    ["headers of a request", "cluster/src/api/server.rs", "HEADERS"],
+    ["time until an answer", "cluster/src/api/server.rs", "REQUEST_TIMEOUT"],
+    ["TLS handshakes", "cluster/src/security/accept.rs", "HANDSHAKES"],
+    ["TLS handshakes", "cluster/src/security/accept.rs", "HANDSHAKE_LIMIT"],
+    ["changes waiting", "daemon/src/control/mod.rs", "QUEUE"],
+    ["duration of a remote watch", "cluster/src/api/config/watch.rs", "LASTS"],
+    ["log entry", "cluster/src/node/entry_size.rs", "V1_ENTRY_BYTES"],
+    ["connections between members", "cluster/src/transport/places.rs", "MEMBERS"],
+    ["revisions in the history", "bridge-model/src/replicated/history.rs", "MOST_RECORDS"],
+    ["object changes in the history", "bridge-model/src/replicated/history.rs", "MOST_CHANGES"],
+    ["remembered request ids", "bridge-model/src/replicated/requests.rs", "MOST"],
+];
+
+fn read(path: &str) -> String {
+    std::fs::read_to_string(format!("{}/../{path}", env!("CARGO_MANIFEST_DIR"))).unwrap()
+}
+
+/// The value of a constant that is a number, a product or a shift, or that many seconds.
+fn constant(path: &str, name: &str) -> usize {
+    let source = read(path);
+    let found = source.split_once(&format!("const {name}:"));
+    let (_, rest) = found.unwrap_or_else(|| panic!("{path} has no {name}"));
+    let expression = rest.split(['=', ';']).nth(1).unwrap().replace("Duration::from_secs", "");
+    let expression = expression.replace([' ', '_', '(', ')'], "");
+    let number = |text: &str| match text.strip_prefix("0x") {
+        Some(hex) => usize::from_str_radix(hex, 16).unwrap(),
+        None => text.parse().unwrap_or_else(|_| panic!("{name} is no plain number: {expression}")),
+    };
+    let (product, shift) = expression.split_once("<<").unwrap_or((&expression, "0"));
+    product.split('*').map(number).product::<usize>() << number(shift)
+}
+
+/// The numbers in the value column of a row, each as written and multiplied by its unit.
+fn figures(page: &str, row: &str) -> Vec<usize> {
+    let line = page.lines().find(|line| line.starts_with(&format!("| {row}")));
+    let cell = line.and_then(|line| line.split('|').nth(2)).unwrap_or_default();
+    let cell = cell.replace([',', ';'], "");
+    let words: Vec<&str> = cell.split_whitespace().chain([""]).collect();
+    let with_unit = |pair: &[&str]| {
+        let number: usize = pair[0].parse().ok()?;
+        let unit = match pair[1] {
+            "KiB" => 1 << 10,
+            "MiB" => 1 << 20,
+            "hour" => 3600,
+            _ => 1,
+        };
+        Some([number, number * unit])
+    };
+    words.windows(2).filter_map(with_unit).flatten().collect()
+}
+
+#[test]
+fn the_page_of_limits_has_the_figures_of_the_code() {
+    let public = [
+        ("site document", DOCUMENT_BYTES),
+        ("the site as", DOCUMENT_BYTES),
+        ("the site as", DOCUMENT_VALUES),
+        ("keys, values and", DOCUMENT_VALUES),
+        ("one object", OBJECT_BYTES),
+        ("name", Name::MAX_LEN),
+        ("mistakes that are collected", Topology::ERRORS_MAX),
+        ("mistakes that are printed", failure::VIOLATION_LIMIT),
+        ("mistakes that are printed", failure::MESSAGE_LIMIT),
+        ("VLAN links of one bridge", SegmentId::MAX.0.into()),
+        ("hosts of one LAG", usize::from(MAX_NODE) + 1),
+        ("next hops", Route::MAX_NEXT_HOPS),
+        ("transparent bridges", Numbering::TRANSPARENT_BRIDGES_MAX.into()),
+        ("bridges and transit", Numbering::BRIDGES_MAX.into()),
+        ("ports, VLAN links and", MemberId::MAX.0.into()),
+        ("Apply request", limits::APPLY_REQUEST_BYTES),
+        ("any other request", limits::REQUEST_BYTES),
+        ("gRPC answer", limits::ANSWER_BYTES),
+        ("gRPC answer", limits::LARGEST_ANSWER_BYTES),
+        ("request id", field::REQUEST_ID_LIMIT),
+        ("entries on a page", field::PAGE_LIMIT),
+        ("watches", limits::WATCHES),
+        ("connections of one listener", limits::CONNECTIONS),
+        ("requests of one connection", limits::STREAMS as usize),
+        ("snapshot", limits::SNAPSHOT_BYTES),
+        ("log entry", ENTRY_BYTES),
+        ("message between members", MESSAGE_OCTETS),
+    ];
+    let private = PRIVATE.iter().map(|[row, path, name]| (*row, constant(path, name)));
+    let named = public.into_iter().chain(private).map(|(row, value)| (row.to_owned(), value));
+    let counts = COUNT_LIMITS.iter().map(|of| (format!("`{}`", of.kind.collection()), of.limit));
+    let page = read("docs/ops/limits.md");
+
+    let wrong: Vec<_> =
+        named.chain(counts).filter(|(row, value)| !figures(&page, row).contains(value)).collect();
+
+    assert_eq!(wrong, []);
+}

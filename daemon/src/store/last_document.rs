@@ -1,0 +1,48 @@
+//! The last document without an end marker that was in force, by which a cut-off copy of it is recognised.
+//!
+//! The file's first line holds the fingerprints of the latest such documents, newest first. The newest
+//! document follows.
+
+use std::fs;
+
+use bridge_model::truncation::ends_with_marker;
+
+use super::{Fingerprint, SiteStore, durable};
+
+/// How many earlier documents are known by fingerprint.
+const FINGERPRINTS: usize = 64;
+
+impl SiteStore {
+    /// The last document, unless `text` was in force itself: going back to a shorter one is no accident.
+    pub fn document_before(&self, text: &str) -> Option<String> {
+        let content = fs::read_to_string(&self.last_document).ok()?;
+        let (known, document) = content.split_once('\n')?;
+        let wanted = hex(text);
+        known.split(' ').all(|known| known != wanted).then(|| document.to_owned())
+    }
+
+    /// Notes that `text` is in force. It is only evidence, so a failure stops nothing.
+    pub fn remember(&self, text: &str) {
+        if ends_with_marker(text) {
+            return;
+        }
+        let content = fs::read_to_string(&self.last_document).unwrap_or_default();
+        let (known, document) = content.split_once('\n').unwrap_or_default();
+        let text = text.trim_start_matches('\u{feff}');
+        if document == text {
+            return;
+        }
+        let newest = hex(text);
+        let earlier = known.split_whitespace().filter(|known| *known != newest);
+        let known: Vec<&str> =
+            [newest.as_str()].into_iter().chain(earlier).take(FINGERPRINTS).collect();
+        let content = format!("{}\n{text}", known.join(" "));
+        if let Err(error) = durable::replace(&self.last_document, content.as_bytes()) {
+            tracing::warn!(%error, "a cut-off copy of this site file will not be recognised");
+        }
+    }
+}
+
+fn hex(text: &str) -> String {
+    format!("{:016x}", Fingerprint::of(text).0)
+}
