@@ -16,6 +16,8 @@ pub struct Succession {
     pub last_sign: Duration,
     /// It had failed, as a majority of guards or it itself said.
     pub had_failed: bool,
+    /// The gate that opened.
+    pub gate: Gate,
 }
 
 impl Node {
@@ -35,7 +37,7 @@ impl Claimant {
         if gate.line.designated != self.me {
             let from = gate.line.designated;
             let last_sign = evidence.peers.get(from)?.held(rights.epoch(), gate.segment)?;
-            return Some(Succession { from, last_sign, had_failed: true });
+            return Some(Succession { from, last_sign, had_failed: true, gate: *gate });
         }
         self.planned(evidence, rights, gate)
     }
@@ -52,7 +54,7 @@ impl Claimant {
             let last_sign = peer.held(old.epoch, segment)?;
             let had_failed =
                 self.is_condemned(evidence, old, from) || peer.gave_up(old.epoch, segment);
-            Some(Succession { from, last_sign, had_failed })
+            Some(Succession { from, last_sign, had_failed, gate: *gate })
         };
         // The designated one comes first, and its backup forwarded only if that one had failed.
         let mut signs = others.filter_map(sign);

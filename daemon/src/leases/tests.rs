@@ -275,3 +275,35 @@ fn the_old_host_of_a_planned_move_stops_before_others_stop_to_take_its_word() {
 
     assert!(end(HERE) + 100 < end(NodeId(4)), "by more than a term takes to reach all hosts");
 }
+
+#[test]
+fn a_takeover_is_reported_once_even_if_the_next_epoch_overtakes_its_tables() {
+    let link = "bridges: [{name: b}]\nvlanLinks: [{gatewayBridge: gw, vid: 20, bridge: b}]";
+    let shared = testing::shared(&format!("{SITE}{link}"), &["p0"]);
+    let (keeper, old, soon) = leased(&shared);
+    let lines = [10, 20].map(|raw| (vid(raw), Line { designated: HERE, backup: None }));
+    let segments = BTreeMap::from([("gw".parse().unwrap(), Table::new(lines).unwrap())]);
+    let term = Term { epoch: old.epoch().next(), segments, ..old.term().clone() };
+    let new = Arc::new(Rights::new(term, Some(old.term().clone())));
+    let opened = gate(&old, 20);
+    let succession = Succession {
+        from: THERE,
+        last_sign: Duration::ZERO,
+        had_failed: true,
+        gate: old.gates()[opened.index()],
+    };
+    let mut state = keeper.state.lock();
+    state.successions.insert((old.epoch(), opened), (succession, rte_rs::ticks()));
+    state.rights = Some(Arc::clone(&new));
+    state.openings.extend([10, 20].map(|raw| ((new.epoch(), gate(&new, raw)), soon)));
+    drop(state);
+
+    let leases = keeper.leases(None).unwrap();
+    let reported = || {
+        let at = bridge_model::replicated::WallTime(0);
+        let takeovers = keeper.taken_over(&leases, &shared.site().topology, at);
+        takeovers.iter().map(|one| format!("{} from {}", one.vids, one.from)).collect::<Vec<_>>()
+    };
+    assert_eq!(reported(), ["20 from gw-b"]);
+    assert!(reported().is_empty());
+}
