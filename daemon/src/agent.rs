@@ -38,8 +38,8 @@ const RETRY_LOOKS: u32 = 10;
 /// A member is silent by its reports after [`SILENCE`], and after this if its pulses are missing, too.
 const MISSED: Duration = Duration::from_secs(2);
 
-/// How many looks a drained host stays in aggregations after it has handed over.
-const QUIET_LOOKS: u32 = 2;
+/// How long a drained host stays in shared LAGs after it has handed over, with the default fail-over timers.
+const QUIET: Duration = Duration::from_secs(1);
 
 /// What the agent is made of.
 #[derive(Debug)]
@@ -318,7 +318,8 @@ impl Agent {
         let is_quiet = is_drained && forwarded(&self.shared) == 0;
         self.quiet = if is_quiet { self.quiet.saturating_add(1) } else { 0 };
         // Other hosts send here until all of them have heard that another one forwards.
-        let is_held = if self.is_held { is_drained } else { self.quiet >= QUIET_LOOKS };
+        let has_waited = LOOK.saturating_mul(self.quiet) >= QUIET + self.leases.timing().slack;
+        let is_held = if self.is_held { is_drained } else { has_waited };
         if is_held != self.is_held && self.control.hold(is_held.then_some(Hold::Draining)) {
             self.is_held = is_held;
         }
@@ -359,7 +360,7 @@ impl Agent {
         let members = overview.map(|overview| overview.view.clone()).unwrap_or_default();
         let is_missed = |name: &Name| {
             let member = state.members.by_name(name).and_then(|member| members.get(&member.id));
-            member.is_some_and(|seen| seen.silence >= MISSED)
+            member.is_some_and(|seen| !seen.is_alive && seen.silence >= MISSED)
         };
         let is_silent = |member: &(&Name, &Duration)| {
             let age = age(member);

@@ -89,7 +89,7 @@ fn standing(shared: &Shared, metrics: &Metrics) -> Standing {
 /// the next candidate must not void it.
 fn draw(shared: &Shared, rng: &mut StdRng, tries: u32) -> Duration {
     let (min, max) = (shared.timing.election_min, shared.timing.election_max);
-    rng.random_range(min..=max.max(min)) * (1 << tries.min(LONGEST_DOUBLED))
+    rng.random_range(min..=max.max(min)) * (1 << tries.min(LONGEST_DOUBLED)) + shared.slack()
 }
 
 fn is_led_since(shared: &Shared, moment: Instant) -> bool {

@@ -146,7 +146,14 @@ impl Shared {
 
     /// How long a leader may go without a majority before nobody should rely on it.
     pub(super) fn doubt(&self) -> Duration {
-        self.timing.election_max * 2
+        self.timing.election_max * 2 + self.slack()
+    }
+
+    /// How much longer a silent leader is borne where slow fail-over timers say that members stall. Less than half
+    /// of a request's patience, so that a request still outlasts an election.
+    pub(super) fn slack(&self) -> Duration {
+        let timers = self.state.borrow().topology.failover_timers();
+        bridge_model::right::Timing::of(timers).slack.min(self.timing.patience * 2 / 5)
     }
 
     /// It leads, and a majority has said so lately.

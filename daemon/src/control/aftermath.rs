@@ -53,9 +53,11 @@ impl Control {
     /// Rights are about to change. The first copy of a frame that comes twice may be here before any VLAN opens.
     pub(super) fn begin_watch(&mut self, now: Duration) -> &mut Watch {
         self.live.aftermath().begin(ticks(SAME_FRAME, self.ticks_per_second));
+        // A switchover on slow timers takes longer, and the old forwarder's MACs are kept only while workers watch.
+        let ahead = AHEAD + self.leases.timing().slack * 4;
         let watch = self.aftermath.get_or_insert_default();
         if !watch.has_moved() {
-            watch.due = now + AHEAD;
+            watch.due = now + ahead;
         }
         watch
     }

@@ -124,6 +124,8 @@ class Pair:
             gateway.wait_ready(60)
         first, second = (self.gateways[name] for name in GATEWAYS)
         first.cli("cluster", "init")
+        if self.TIMERS:
+            first.apply(json.dumps({"failover": self.TIMERS}))
         self.witness = Witness(self.lab, self.management, WITNESS, 9)
         joined = self.witness.join(first.token("witness"))
         if joined.returncode != 0:
@@ -132,8 +134,6 @@ class Pair:
             gateway.cli("cluster", "join", "-", "--timeout", "60s", text=first.token(role), timeout=90)
         if not first.wait_voters(*GATEWAYS, WITNESS, seconds=60):
             raise LabError(f"the gateways and the witness do not vote: {first.cluster()}")
-        if self.TIMERS:
-            first.apply(json.dumps({"failover": self.TIMERS}))
         first.apply(site(self.fabric, self.physical()))
         self.settle()
 
