@@ -5,6 +5,7 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bridge_model::text::NotText;
 use proto::failure::Failure as ApiFailure;
 use proto::v1::ErrorReason;
 use time::OffsetDateTime;
@@ -157,12 +158,12 @@ pub(crate) enum Failure {
         path: PathBuf,
     },
     /// A file is no text.
-    #[error("{} is not a text file: octet {offset} is not UTF-8\n  save it as UTF-8", .path.display())]
+    #[error("{}: {why}", .path.display())]
     NotText {
         /// Which file.
         path: PathBuf,
-        /// The first octet that is not.
-        offset: usize,
+        /// Where it stops being text.
+        why: NotText,
     },
     /// The site document has mistakes; the text shows each with its place.
     #[error("{0}")]

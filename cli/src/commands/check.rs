@@ -150,7 +150,8 @@ pub(super) fn shown(errors: &SiteErrors) -> String {
 fn shown_with(hint: Option<&str>, errors: &SiteErrors) -> String {
     let count = match errors.len() {
         1 => "one mistake".to_owned(),
-        several => format!("{several} mistakes"),
+        several if errors.is_complete() => format!("{several} mistakes"),
+        several => format!("at least {several} mistakes"),
     };
     let hint = hint.map_or_else(String::new, |hint| format!("\n  {hint}"));
     format!("{} has {count}{hint}\n\n{}", errors.source_name(), errors.to_string().trim_end())

@@ -120,10 +120,8 @@ impl Document {
         }
         let name =
             if path == Path::new("-") { "stdin".to_owned() } else { path.display().to_string() };
-        let text = String::from_utf8(octets).map_err(|error| Failure::NotText {
-            path: path.to_owned(),
-            offset: error.utf8_error().valid_up_to(),
-        })?;
+        let text = bridge_model::text::decode(&octets)
+            .map_err(|why| Failure::NotText { path: path.to_owned(), why })?;
         Ok(Self { name, text })
     }
 }

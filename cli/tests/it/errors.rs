@@ -250,6 +250,19 @@ fn an_object_that_does_not_exist_ends_with_3_and_is_named() {
 }
 
 #[test]
+fn a_document_that_powershell_wrote_in_utf_16_is_read() {
+    let daemon = Daemon::start(Mood::Sound);
+    let file = daemon.file("utf-16.yaml", "");
+    let text = "\u{feff}bridges:\r\n- name: web\r\n";
+    let bytes: Vec<u8> = text.encode_utf16().flat_map(u16::to_le_bytes).collect();
+    std::fs::write(&file, bytes).unwrap();
+
+    let outcome = daemon.run(&["check", "-f", &file.display().to_string()]);
+
+    assert!(outcome.stdout.contains("is valid: 1 bridge"), "{}", outcome.stderr);
+}
+
+#[test]
 fn a_document_that_cannot_be_read_is_named_with_what_is_wrong() {
     let daemon = Daemon::start(Mood::Sound);
     let binary = daemon.file("binary.yaml", "");
@@ -259,7 +272,7 @@ fn a_document_that_cannot_be_read_is_named_with_what_is_wrong() {
         for (file, code, part) in [
             ("/nonexistent/site.yaml", 3, "check the path given with -f"),
             ("/", 1, "a site is one document"),
-            (binary.as_str(), 5, "octet 7 is not UTF-8"),
+            (binary.as_str(), 5, "line 1 is not valid UTF-8 (at byte 7)"),
             ("/dev/zero", 5, "is longer than 32.0 MiB"),
         ] {
             let outcome = daemon.run(&[command, "-f", file]);

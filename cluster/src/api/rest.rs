@@ -131,9 +131,8 @@ async fn apply(State(services): State<Services>, request: HttpRequest) -> Respon
                 |kind: &HeaderValue| kind.to_str().is_ok_and(|kind| kind.contains("yaml"));
             let request = if parts.headers.get(CONTENT_TYPE).is_some_and(is_yaml) {
                 // The document as it is, for `curl --data-binary @site.yaml`.
-                let document = std::str::from_utf8(&octets).map_err(|why| bad("body", &why))?;
                 v1::ApplyRequest {
-                    document: document.to_owned(),
+                    document: body::text(&octets)?,
                     source_name: query.text("sourceName"),
                     prune: query.flag("prune")?,
                     validate_only: query.flag("validateOnly")?,
