@@ -1,10 +1,11 @@
-//! What members store and send each other: log entries, snapshots, proposals, reports, MAC sync.
+//! What members store and send each other: log entries, snapshots, Raft messages, reports, MAC sync.
 
 use std::time::Duration;
 
 use bridge_model::replicated::{Command, NodeId, Replicated};
 use cluster::host::Report;
 use cluster::macs::{Limits, Receipt, Registry};
+use cluster::node::validate;
 use cluster::raft::entry::{entry_from_proto, entry_to_proto};
 use prost::Message as _;
 use proto::cluster::{self as wire, entry, peer_request, peer_response};
@@ -14,6 +15,7 @@ use crate::{Outcome, records};
 
 const ME: NodeId = NodeId(1);
 const PEER: NodeId = NodeId(2);
+const TERM: u64 = 3;
 const PEER_MACS_MAX: u64 = 16;
 
 /// Records of (kind, message) that one member takes in: 0 a log entry, 1 a snapshot, 2 a request, 3 a
@@ -84,6 +86,11 @@ impl Member {
     fn request(&mut self, bytes: &[u8]) -> Option<()> {
         use peer_request::Message;
         match wire::PeerRequest::decode(bytes).ok()?.message? {
+            Message::Append(append) => {
+                validate::append(append, PEER.0, TERM, Some(self.index)).ok()?;
+            }
+            Message::Vote(vote) => _ = validate::candidate(vote, PEER.0, TERM).ok()?,
+            Message::Snapshot(piece) => _ = validate::snapshot(piece, PEER.0, TERM).ok()?,
             Message::Propose(propose) => {
                 self.apply(&replicated::command("command", &propose.command?).ok()?);
             }

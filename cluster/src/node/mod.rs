@@ -24,7 +24,7 @@ mod status;
 mod tests;
 mod transfer;
 mod trials;
-mod validate;
+pub mod validate;
 mod versions;
 
 use std::collections::{BTreeMap, BTreeSet};

@@ -59,7 +59,7 @@ fn optional(id: Option<cluster::LogId>, vote: &Vote) -> Result<Option<LogId>, Ma
 ///
 /// What is here is left out. A new leader sends half its log to find out who has what: to read all that takes a busy
 /// host so long that the leader is given up again, and so on for each new one.
-pub(super) fn append(
+pub fn append(
     request: cluster::AppendRequest,
     from: u64,
     term: u64,
@@ -89,7 +89,7 @@ pub(super) fn append(
 }
 
 /// A message of a candidate.
-pub(super) fn candidate(
+pub fn candidate(
     request: cluster::VoteRequest,
     from: u64,
     term: u64,
@@ -100,7 +100,7 @@ pub(super) fn candidate(
 }
 
 /// A piece of a snapshot.
-pub(super) fn snapshot(
+pub fn snapshot(
     request: cluster::SnapshotRequest,
     from: u64,
     term: u64,
