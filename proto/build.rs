@@ -19,6 +19,9 @@ const FILES: [&str; 10] = [
     "cluster/v1/peer",
 ];
 
+/// Resources are written to the log and hashed, so their labels need a fixed order.
+const WITH_LABELS: &str = ".sluice.v1.Resource";
+
 fn main() -> Result<(), Box<dyn Error>> {
     println!("cargo::rerun-if-changed=proto");
     let out = PathBuf::from(env::var_os("OUT_DIR").ok_or("cargo sets OUT_DIR")?);
@@ -38,9 +41,11 @@ fn main() -> Result<(), Box<dyn Error>> {
         .bytes(".")
         // Same state, same octets.
         .btree_map(".sluice.cluster")
+        .btree_map(WITH_LABELS)
         .compile_fds_with_config(descriptors, config)?;
     pbjson_build::Builder::new()
         .register_descriptors(&encoded)?
+        .btree_map([WITH_LABELS])
         .ignore_unknown_fields()
         // A script that asks for `difference` or `programmed` finds it when it is 0 or false, too.
         .emit_fields()

@@ -3,6 +3,7 @@
 mod changes;
 mod cluster;
 mod redundancy;
+mod set;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -16,6 +17,7 @@ use clap::{ArgGroup, Args, CommandFactory as _, FromArgMatches as _, Parser, Sub
 pub(crate) use self::changes::{Apply, Confirm, Delete, Diff, History, RequestId, Rollback};
 pub(crate) use self::cluster::{Cluster, ClusterCertificate, ClusterJoin, ClusterToken};
 pub(crate) use self::redundancy::{Drain, Drill, Failover, Undrain};
+pub(crate) use self::set::Set;
 
 use crate::client::DEFAULT_ENDPOINT;
 use crate::kind::{self, Kind};
@@ -110,6 +112,8 @@ pub(crate) enum Command {
     Check(Check),
     /// Change the site to what a document says
     Apply(Apply),
+    /// Change single fields of an object, and leave the others as they are
+    Set(Set),
     /// Show what `apply` would change; exit code 10 if anything
     Diff(Diff),
     /// Print the site as a document that `apply` accepts

@@ -8,8 +8,8 @@ use std::collections::BTreeMap;
 use bridge_model::replicated::{Etag, Object};
 use bridge_model::text::Quoted;
 use bridge_model::topology::{
-    AdminState, Change, Difference, Kind, LinkKey, ObjectRef, StaticKey, StaticMac, Topology,
-    VlanLink, VlanSet,
+    AdminState, Change, Difference, Kind, LinkKey, Metadata, ObjectRef, StaticKey, StaticMac,
+    Topology, VlanLink, VlanSet,
 };
 use bridge_model::types::{MacAddr, Name, Revision, VlanId};
 
@@ -20,6 +20,7 @@ use crate::v1::resource::Spec;
 
 mod failover;
 mod mask;
+mod metadata;
 mod overlay;
 mod ports;
 
@@ -82,10 +83,10 @@ pub(crate) fn stored_object(path: &str, text: &str) -> Result<ObjectRef, BadFiel
 
 /// Every object of `kind`, in order, as a resource without status.
 pub fn resources(topology: &Topology, kind: Kind) -> Vec<v1::Resource> {
-    fn all<K, T: Clone>(objects: &BTreeMap<K, T>, wrap: fn(T) -> Object) -> Vec<v1::Resource> {
-        objects.values().cloned().map(|object| (&wrap(object)).into()).collect()
+    fn all<K, T: Clone>(objects: &BTreeMap<K, T>, wrap: fn(T) -> Object) -> Vec<Object> {
+        objects.values().cloned().map(wrap).collect()
     }
-    match kind {
+    let objects = match kind {
         Kind::Host => all(&topology.hosts, Object::Host),
         Kind::Bridge => all(&topology.bridges, Object::Bridge),
         Kind::GatewayBridge => all(&topology.gateway_bridges, Object::GatewayBridge),
@@ -96,15 +97,19 @@ pub fn resources(topology: &Topology, kind: Kind) -> Vec<v1::Resource> {
         Kind::StaticMac => all(&topology.static_macs, Object::StaticMac),
         Kind::TunnelZone => all(&topology.tunnel_zones, Object::TunnelZone),
         Kind::Tunnel => all(&topology.tunnels, Object::Tunnel),
-        Kind::Failover => {
-            topology.failover.iter().map(|x| (&Object::Failover(*x)).into()).collect()
-        }
-    }
+        Kind::Failover => topology.failover.into_iter().map(Object::Failover).collect(),
+    };
+    objects.into_iter().map(|object| (&topology.annotate(object)).into()).collect()
 }
 
 impl From<&Object> for v1::Resource {
     fn from(object: &Object) -> Self {
         let spec = match object {
+            Object::Annotated(annotated) => {
+                let Metadata { description, labels } =
+                    object.metadata().cloned().unwrap_or_default();
+                return Self { description, labels, ..annotated.object().into() };
+            }
             Object::Host(x) => Spec::Host(x.into()),
             Object::Bridge(x) => Spec::Bridge(x.into()),
             Object::GatewayBridge(x) => Spec::GatewayBridge(x.into()),
@@ -118,7 +123,7 @@ impl From<&Object> for v1::Resource {
             Object::Failover(x) => Spec::Failover(x.into()),
         };
         let name = object.reference().to_string();
-        Self { name, spec: Some(spec), status: None, etag: String::new() }
+        Self { name, spec: Some(spec), ..Self::default() }
     }
 }
 
@@ -150,7 +155,7 @@ pub fn read(path: &str, resource: &v1::Resource) -> Result<Object, BadField> {
     };
     let own = object.reference();
     if resource.name.is_empty() || is_name_of(&resource.name, &own) {
-        return Ok(object);
+        return Ok(object.with_metadata(metadata::read(path, resource)?));
     }
     Err(bad(&at_name, &format!("{}, but its spec is that of {own}", Quoted(&resource.name))))
 }

@@ -31,7 +31,7 @@ pub(super) fn check_after(
 
 /// Whether an object that changed surely breaks no limit.
 fn is_sound(site: &Topology, change: &ObjectChange) -> bool {
-    match (&change.before, &change.after) {
+    match (change.before.as_ref().map(Object::bare), change.after.as_ref().map(Object::bare)) {
         (None, Some(Object::Bridge(after))) => bridge(site, None, after),
         (Some(Object::Bridge(before)), Some(Object::Bridge(after))) => {
             bridge(site, Some(before), after)

@@ -9,6 +9,7 @@
 //!
 //! It must not know how commands come to be ordered, stored or sent.
 
+mod annotated;
 mod blocks;
 mod command;
 mod drain;
@@ -26,6 +27,7 @@ mod waiting;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use annotated::Annotated;
 pub use command::{
     Action, Answer, Author, Change, Changed, Command, Edit, Etag, Guards, Presence, Refusal,
     RequestId,

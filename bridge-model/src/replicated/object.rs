@@ -2,10 +2,10 @@
 
 use std::collections::BTreeMap;
 
-use super::ObjectChange;
+use super::{Annotated, ObjectChange};
 use crate::topology::{
     AccessPort, Bridge, Failover, GatewayBridge, Host, Kind, Lag, LinkKey, ObjectRef, StaticKey,
-    StaticMac, Topology, TrunkPort, Tunnel, TunnelZone, VlanLink,
+    StaticMac, Topology, TrunkPort, Tunnel, TunnelZone, Value, VlanLink,
 };
 use crate::types::{MacAddr, Name, VlanId};
 
@@ -24,12 +24,15 @@ pub enum Object {
     TunnelZone(TunnelZone),
     Tunnel(Tunnel),
     Failover(Failover),
+    /// Any of the others with a description or labels. Match on [`Object::bare`] to look past them.
+    Annotated(Box<Annotated>),
 }
 
 impl Object {
     /// Its kind and identity.
     pub fn reference(&self) -> ObjectRef {
         match self {
+            Self::Annotated(annotated) => annotated.object().reference(),
             Self::Host(host) => ObjectRef::new(Kind::Host, &host.name),
             Self::Bridge(bridge) => ObjectRef::new(Kind::Bridge, &bridge.name),
             Self::GatewayBridge(gateway) => ObjectRef::new(Kind::GatewayBridge, &gateway.name),
@@ -44,7 +47,16 @@ impl Object {
         }
     }
 
-    /// What a site holds once this object is put into it: nothing for default fail-over timers.
+    /// Its keys and values as the site file has them, defaults included.
+    pub fn settings(&self) -> Vec<(&'static str, Value)> {
+        let mut alone = Topology::default();
+        alone.put(self.clone());
+        let fields = alone.described().into_iter().flat_map(|(_, fields)| fields);
+        fields.map(|field| (field.key, field.value)).collect()
+    }
+
+    /// What a site holds once this object is put into it: nothing for default fail-over timers without
+    /// a description or labels.
     pub(super) fn stored(&self) -> Option<Self> {
         match self {
             Self::Failover(timers) => timers.unless_default().map(Self::Failover),
@@ -92,6 +104,20 @@ fn wrapped<T: Clone>(
 impl Topology {
     /// The object, if it is there.
     pub fn object(&self, object: &ObjectRef) -> Option<Object> {
+        self.bare_object(object).map(|found| self.annotate(found))
+    }
+
+    /// An object of this site with the description and labels that it has here.
+    pub fn annotate(&self, object: Object) -> Object {
+        // Spares most sites the name of each object.
+        if self.metadata.is_empty() {
+            return object;
+        }
+        let metadata = self.metadata.get(&object.reference()).cloned();
+        object.with_metadata(metadata.unwrap_or_default())
+    }
+
+    pub(crate) fn bare_object(&self, object: &ObjectRef) -> Option<Object> {
         let id = object.id.as_str();
         match object.kind {
             Kind::Host => self.hosts.get(id).cloned().map(Object::Host),
@@ -128,12 +154,20 @@ impl Topology {
             .chain(wrapped(&self.tunnel_zones, Object::TunnelZone))
             .chain(wrapped(&self.tunnels, Object::Tunnel))
             .chain(self.failover.map(Object::Failover))
+            .map(|object| self.annotate(object))
             .collect()
     }
 
     /// Adds or replaces an object; returns what it replaced.
     pub fn put(&mut self, object: Object) -> Option<Object> {
+        let (object, metadata) = object.into_parts();
+        let old_metadata = self.set_metadata(object.reference(), metadata);
+        self.put_bare(object).map(|old| old.with_metadata(old_metadata))
+    }
+
+    fn put_bare(&mut self, object: Object) -> Option<Object> {
         match object {
+            Object::Annotated(annotated) => self.put_bare(annotated.object().clone()),
             Object::Host(new) => self.hosts.insert(new.name.clone(), new).map(Object::Host),
             Object::Bridge(new) => self.bridges.insert(new.name.clone(), new).map(Object::Bridge),
             Object::GatewayBridge(new) => {
@@ -160,6 +194,11 @@ impl Topology {
 
     /// Removes an object; returns it.
     pub fn take(&mut self, object: &ObjectRef) -> Option<Object> {
+        let metadata = self.metadata.remove(object).unwrap_or_default();
+        self.take_bare(object).map(|old| old.with_metadata(metadata))
+    }
+
+    fn take_bare(&mut self, object: &ObjectRef) -> Option<Object> {
         let id = object.id.as_str();
         match object.kind {
             Kind::Host => self.hosts.remove(id).map(Object::Host),
@@ -196,6 +235,17 @@ impl Topology {
                 after: newer.failover.map(Object::Failover),
             });
         }
+        let mut relabelled = self.metadata_unlike(newer);
+        for change in &mut found {
+            relabelled.remove(&change.object);
+            change.before = change.before.take().map(|object| self.annotate(object));
+            change.after = change.after.take().map(|object| newer.annotate(object));
+        }
+        found.extend(relabelled.into_iter().map(|object| ObjectChange {
+            object: object.clone(),
+            before: self.object(object),
+            after: newer.object(object),
+        }));
         found.sort_by(|a, b| a.object.cmp(&b.object));
         found
     }

@@ -86,7 +86,8 @@ fn of_site(site: &Topology) -> LogVersion {
 
 /// A newer field raises the version only when it is set to something other than its default.
 fn of_object(object: &Object) -> LogVersion {
-    of_kind(object.reference().kind)
+    let of_metadata = if object.metadata().is_some() { LogVersion::V2 } else { LogVersion::V1 };
+    of_kind(object.reference().kind).max(of_metadata)
 }
 
 const fn of_kind(kind: Kind) -> LogVersion {
@@ -123,6 +124,20 @@ impl Replicated {
 mod tests {
     use super::super::{Member, MemberRole, Members, WallTime};
     use super::*;
+
+    #[test]
+    fn a_description_or_label_needs_version_2() {
+        for (keys, version) in [
+            ("vni: 7", LogVersion::V1),
+            ("description: x", LogVersion::V2),
+            ("labels: {a: b}", LogVersion::V2),
+        ] {
+            let text = format!("bridges: [{{name: web, {keys}}}]");
+            let site = crate::site::parse("test", &text).unwrap();
+            assert_eq!(of_object(&site.all_objects()[0]), version);
+            assert_eq!(Action::Restore(Box::new(site)).log_version(), version);
+        }
+    }
 
     #[test]
     fn the_common_version_is_that_of_the_oldest_member_and_never_below_the_one_in_use() {

@@ -7,13 +7,13 @@ use super::error::{OtherPlace, SiteError};
 use super::node::{Node, Place, Value};
 use super::object::Object;
 use super::values::{self, Errors};
-use super::{failover, overlay};
+use super::{failover, metadata, overlay};
 use crate::compile::{MacLimit, OverLimit};
 use crate::nearest::nearest;
 use crate::text::Shortened;
 use crate::topology::{
-    AccessPort, Attachment, Binding, Bridge, GatewayBridge, Kind, LacpOptions, Lag, LinkKey,
-    MssClamp, NeighborSuppression, ObjectRef, Prune, ReservedPolicy, StaticKey, StaticMac,
+    AccessPort, Attachment, Binding, Bridge, Failover, GatewayBridge, Kind, LacpOptions, Lag,
+    LinkKey, MssClamp, NeighborSuppression, ObjectRef, Prune, ReservedPolicy, StaticKey, StaticMac,
     Topology, TopologyError, TrunkPort, VlanLink,
 };
 use crate::types::{MacAddr, Name};
@@ -32,8 +32,8 @@ pub(super) struct Document<'n> {
 type Slot<K, V> = fn(&mut Topology) -> &mut BTreeMap<K, V>;
 
 impl<'n> Document<'n> {
-    /// Reads the objects; they may refer to those of `base`, which they are laid over.
-    pub(super) fn read(root: &'n Node, base: &Topology) -> Self {
+    /// Reads the objects, each on its own.
+    pub(super) fn read(root: &'n Node) -> Self {
         let mut document = Self::default();
         let entries = match &root.value {
             Value::Map(entries) => entries.as_slice(),
@@ -61,7 +61,6 @@ impl<'n> Document<'n> {
             };
             document.errors.push(SiteError::at(place, "unknown_key", message, help));
         }
-        document.check(base);
         document
     }
 
@@ -105,7 +104,8 @@ impl<'n> Document<'n> {
     }
 
     fn set_failover(&mut self, node: &Node) -> Option<()> {
-        let timers = failover::read(&mut self.errors, node)?;
+        let (timers, metadata) = failover::read(&mut self.errors, node)?;
+        self.topology.set_metadata(Failover::reference(), metadata);
         if self.topology.failover.replace(timers).is_some() {
             let message = "an earlier document of this file sets `failover` too".to_owned();
             let help = "remove one of the two".to_owned();
@@ -124,6 +124,7 @@ impl<'n> Document<'n> {
     ) -> Option<()> {
         let mut object = Object::open(&mut self.errors, node, kind.noun())?;
         let read = read(&mut object);
+        let metadata = metadata::read(&mut object);
         object.close();
         let (key, value) = read?;
         let reference = ObjectRef::new(kind, &key);
@@ -138,13 +139,15 @@ impl<'n> Document<'n> {
             self.errors.push(error);
             return Some(());
         }
+        self.topology.set_metadata(reference.clone(), metadata);
         self.nodes.insert(reference, node);
         slot(&mut self.topology).insert(key, value);
         Some(())
     }
 
-    /// Adds the limits that are not kept, at the places of the objects at fault.
-    fn check(&mut self, base: &Topology) {
+    /// Adds the limits that are not kept when the objects are laid over `base`, at the places of the
+    /// objects at fault.
+    pub(super) fn check(&mut self, base: &Topology) {
         if values::is_full(&self.errors) {
             return;
         }

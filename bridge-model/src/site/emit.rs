@@ -11,7 +11,8 @@ pub fn to_yaml(topology: &Topology) -> String {
     let mut last = None;
     for (object, fields) in topology.described() {
         if object.kind == Kind::Failover {
-            let entries = fields.into_iter().map(|field| (field.key, field.value)).collect();
+            let set = fields.into_iter().filter(|field| !field.is_default);
+            let entries = set.map(|field| (field.key, field.value)).collect();
             push(
                 &mut yaml,
                 format_args!("{}: {}\n", object.kind.collection(), Value::Map(entries)),

@@ -1,15 +1,16 @@
 //! The `failover` key of a site document.
 
+use super::metadata;
 use super::node::Node;
 use super::object::Object;
 use super::values::{self, Errors};
-use crate::topology::{Failover, InvalidFailover, Kind};
+use crate::topology::{Failover, InvalidFailover, Kind, Metadata};
 
 const INTERVAL: &str = "heartbeatInterval";
 const MULTIPLIER: &str = "multiplier";
 
 /// Reads the timers; a key that is left out has its default.
-pub(super) fn read(errors: &mut Errors, node: &Node) -> Option<Failover> {
+pub(super) fn read(errors: &mut Errors, node: &Node) -> Option<(Failover, Metadata)> {
     let mut object = Object::open(errors, node, Kind::Failover.noun())?;
     let interval = object.optional(INTERVAL, values::interval);
     let multiplier = object.optional(MULTIPLIER, |errors, node| {
@@ -24,8 +25,9 @@ pub(super) fn read(errors: &mut Errors, node: &Node) -> Option<Failover> {
         let key = if is_multiplier { MULTIPLIER } else { INTERVAL };
         object.refuse(key, &error.to_string(), error.help());
     }
+    let metadata = metadata::read(&mut object);
     object.close();
-    timers.ok()
+    Some((timers.ok()?, metadata))
 }
 
 #[cfg(test)]

@@ -8,6 +8,7 @@ mod document;
 mod emit;
 mod error;
 mod failover;
+mod metadata;
 mod node;
 mod object;
 mod overlay;
@@ -23,7 +24,9 @@ use crate::topology::{Failover, Topology};
 /// stands before line and column in the messages.
 pub fn parse(source_name: &str, text: &str) -> Result<Topology, SiteErrors> {
     let mut site = parse_over(source_name, text, &Topology::default())?;
-    site.failover = site.failover.and_then(Failover::unless_default);
+    if !site.metadata.contains_key(&Failover::reference()) {
+        site.failover = site.failover.and_then(Failover::unless_default);
+    }
     Ok(site)
 }
 
@@ -31,10 +34,22 @@ pub fn parse(source_name: &str, text: &str) -> Result<Topology, SiteErrors> {
 /// the limits are those of both together. Returns the objects of the document alone. What breaks a
 /// limit and stands only in `base` is left to [`Topology::check`] of the merged site.
 pub fn parse_over(source_name: &str, text: &str, base: &Topology) -> Result<Topology, SiteErrors> {
+    read(source_name, text, Some(base))
+}
+
+/// Reads the objects of a document without looking at their references or the limits between them.
+pub fn parse_objects(source_name: &str, text: &str) -> Result<Topology, SiteErrors> {
+    read(source_name, text, None)
+}
+
+fn read(source_name: &str, text: &str, base: Option<&Topology>) -> Result<Topology, SiteErrors> {
     let all = |errors| SiteErrors::new(source_name, text, errors);
     let root = node::read(text).map_err(|error| all(vec![*error]))?;
-    let document::Document { topology, errors, .. } = document::Document::read(&root, base);
-    if errors.is_empty() { Ok(topology) } else { Err(all(errors)) }
+    let mut document = document::Document::read(&root);
+    if let Some(base) = base {
+        document.check(base);
+    }
+    if document.errors.is_empty() { Ok(document.topology) } else { Err(all(document.errors)) }
 }
 
 #[cfg(test)]

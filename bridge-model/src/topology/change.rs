@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use super::fields::{Field, Value};
-use super::{ObjectRef, Topology};
+use super::fields::Field;
+use super::{ObjectRef, Topology, Value};
 
 /// What happens to objects that the newer description does not mention.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -122,7 +122,9 @@ impl Topology {
             return newer.clone();
         }
         let mut merged = self.clone();
+        merged.metadata.retain(|object, _| newer.bare_object(object).is_none());
         let newer = newer.clone();
+        merged.metadata.extend(newer.metadata);
         merged.hosts.extend(newer.hosts);
         merged.bridges.extend(newer.bridges);
         merged.gateway_bridges.extend(newer.gateway_bridges);

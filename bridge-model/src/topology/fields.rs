@@ -1,7 +1,7 @@
 //! Every object as a list of fields: the one description that the site file, the differences between
 //! two sites, and therefore the CLI are made from.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
 use std::time::Duration;
 
@@ -13,83 +13,12 @@ use super::overlay::{
     BfdTimers, Host, IpFamily, Route, Tunnel, TunnelDscp, TunnelZone, UdpChecksum, UnderlayLink,
 };
 use super::{
-    Ageing, Failover, Kind, LacpOptions, Lag, ObjectRef, RedundancyMode, Topology, VlanSet,
+    Ageing, Failover, Kind, LacpOptions, Lag, Metadata, ObjectRef, RedundancyMode, Topology, Value,
+    VlanSet,
 };
 use crate::compile::{MacLimit, OverLimit, StormLimits, StormRate};
 use crate::lacp::{Mode, Rate};
 use crate::types::{Tpid, VlanId};
-
-/// The value of a field, in the vocabulary of YAML. [`fmt::Display`] writes it on one line, as YAML
-/// reads it.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub enum Value {
-    /// Nothing is set.
-    Absent,
-    /// A text.
-    Text(String),
-    /// A number.
-    Number(u64),
-    /// A number that is customary in hexadecimal.
-    Hex(u16),
-    /// A truth value.
-    Bool(bool),
-    /// A list.
-    List(Vec<Value>),
-    /// A mapping.
-    Map(Vec<(&'static str, Value)>),
-}
-
-impl Value {
-    fn text(value: impl fmt::Display) -> Self {
-        Self::Text(value.to_string())
-    }
-
-    fn optional(value: Option<impl fmt::Display>) -> Self {
-        value.map_or(Self::Absent, Self::text)
-    }
-}
-
-/// Whether YAML reads `text` as this very text when it stands without quotes.
-fn is_plain(text: &str) -> bool {
-    let starts = text.bytes().next().is_some_and(|b| b.is_ascii_alphabetic());
-    let rest = text.bytes().all(|b| b.is_ascii_alphanumeric() || matches!(b, b'-' | b'_' | b'.'));
-    // Words that some version of YAML takes for something else.
-    let taken = ["true", "false", "null", "yes", "no", "on", "off", "y", "n", "nan", "inf"];
-    let is_word = starts && rest && !taken.iter().any(|word| text.eq_ignore_ascii_case(word));
-    let is_duration = text
-        .strip_suffix("ms")
-        .or_else(|| text.strip_suffix('s'))
-        .is_some_and(|digits| !digits.is_empty() && digits.bytes().all(|b| b.is_ascii_digit()));
-    is_word || is_duration
-}
-
-impl fmt::Display for Value {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        match self {
-            Self::Absent => f.write_str("null"),
-            Self::Text(text) if is_plain(text) => f.write_str(text),
-            // The texts of this model hold neither quotes nor control characters.
-            Self::Text(text) => write!(f, "\"{text}\""),
-            Self::Number(number) => write!(f, "{number}"),
-            Self::Hex(number) => write!(f, "{number:#06x}"),
-            Self::Bool(truth) => write!(f, "{truth}"),
-            Self::List(items) => {
-                f.write_str("[")?;
-                for (index, item) in items.iter().enumerate() {
-                    write!(f, "{}{item}", if index == 0 { "" } else { ", " })?;
-                }
-                f.write_str("]")
-            }
-            Self::Map(entries) => {
-                f.write_str("{")?;
-                for (index, (key, value)) in entries.iter().enumerate() {
-                    write!(f, "{}{key}: {value}", if index == 0 { "" } else { ", " })?;
-                }
-                f.write_str("}")
-            }
-        }
-    }
-}
 
 /// One field of an object.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -123,6 +52,13 @@ impl Fields {
     fn or_default(mut self, key: &'static str, value: Value, is_default: bool) -> Self {
         self.0.push(Field { key, value, identity: false, is_default });
         self
+    }
+
+    fn metadata(self, metadata: Option<&Metadata>) -> Self {
+        let description = metadata.map(|m| &m.description).filter(|text| !text.is_empty());
+        let labels = metadata.map(|m| &m.labels).filter(|labels| !labels.is_empty());
+        self.plain("description", description.cloned().map_or(Value::Absent, Value::FreeText))
+            .plain("labels", labels.cloned().map_or(Value::Absent, Value::Labels))
     }
 
     fn admin(self, admin: super::AdminState) -> Self {
@@ -395,6 +331,24 @@ fn failover(timers: Failover) -> Fields {
         .plain("multiplier", Value::Number(timers.multiplier().into()))
 }
 
+/// The objects of a site that are not the same in another.
+struct Unlike<'a> {
+    site: &'a Topology,
+    relabelled: BTreeSet<&'a ObjectRef>,
+    objects: Vec<(ObjectRef, Vec<Field>)>,
+}
+
+impl Unlike<'_> {
+    fn is_relabelled(&self, kind: Kind, id: impl fmt::Display) -> bool {
+        !self.relabelled.is_empty() && self.relabelled.contains(&ObjectRef::new(kind, id))
+    }
+
+    fn add(&mut self, object: ObjectRef, fields: Fields) {
+        let fields = fields.metadata(self.site.metadata.get(&object));
+        self.objects.push((object, fields.0));
+    }
+}
+
 impl Topology {
     /// Every object with its fields, kind by kind in the order of [`Kind::ALL`].
     pub(crate) fn described(&self) -> Vec<(ObjectRef, Vec<Field>)> {
@@ -404,35 +358,40 @@ impl Topology {
     /// The same without the objects that are alike in `other`: of thousands, few differ between two
     /// revisions.
     pub(super) fn described_unlike(&self, other: &Self) -> Vec<(ObjectRef, Vec<Field>)> {
-        fn all<'a, K: fmt::Display + Ord, T: PartialEq>(
+        fn all<K: fmt::Display + Ord, T: PartialEq>(
+            found: &mut Unlike<'_>,
             kind: Kind,
-            objects: &'a BTreeMap<K, T>,
-            others: &'a BTreeMap<K, T>,
+            objects: &BTreeMap<K, T>,
+            others: &BTreeMap<K, T>,
             fields: fn(&T) -> Fields,
-        ) -> impl Iterator<Item = (ObjectRef, Vec<Field>)> + 'a {
-            objects
-                .iter()
-                .filter(|(id, object)| others.get(id) != Some(object))
-                .map(move |(id, object)| (ObjectRef::new(kind, id), fields(object).0))
+        ) {
+            for (id, object) in objects {
+                if others.get(id) != Some(object) || found.is_relabelled(kind, id) {
+                    found.add(ObjectRef::new(kind, id), fields(object));
+                }
+            }
         }
-        let timers = self.failover.filter(|_| self.failover != other.failover);
-        all(Kind::Host, &self.hosts, &other.hosts, host)
-            .chain(all(Kind::Bridge, &self.bridges, &other.bridges, bridge))
-            .chain(all(
-                Kind::GatewayBridge,
-                &self.gateway_bridges,
-                &other.gateway_bridges,
-                gateway_bridge,
-            ))
-            .chain(all(Kind::Lag, &self.lags, &other.lags, lag))
-            .chain(all(Kind::Trunk, &self.trunks, &other.trunks, trunk))
-            .chain(all(Kind::VlanLink, &self.vlan_links, &other.vlan_links, vlan_link))
-            .chain(all(Kind::AccessPort, &self.access_ports, &other.access_ports, access_port))
-            .chain(all(Kind::StaticMac, &self.static_macs, &other.static_macs, static_mac))
-            .chain(all(Kind::TunnelZone, &self.tunnel_zones, &other.tunnel_zones, tunnel_zone))
-            .chain(all(Kind::Tunnel, &self.tunnels, &other.tunnels, tunnel))
-            .chain(timers.map(|timers| (Failover::reference(), failover(timers).0)))
-            .collect()
+        let relabelled = self.metadata_unlike(other);
+        let mut unlike = Unlike { site: self, relabelled, objects: Vec::new() };
+        let found = &mut unlike;
+        all(found, Kind::Host, &self.hosts, &other.hosts, host);
+        all(found, Kind::Bridge, &self.bridges, &other.bridges, bridge);
+        let gateways = &self.gateway_bridges;
+        all(found, Kind::GatewayBridge, gateways, &other.gateway_bridges, gateway_bridge);
+        all(found, Kind::Lag, &self.lags, &other.lags, lag);
+        all(found, Kind::Trunk, &self.trunks, &other.trunks, trunk);
+        all(found, Kind::VlanLink, &self.vlan_links, &other.vlan_links, vlan_link);
+        all(found, Kind::AccessPort, &self.access_ports, &other.access_ports, access_port);
+        all(found, Kind::StaticMac, &self.static_macs, &other.static_macs, static_mac);
+        all(found, Kind::TunnelZone, &self.tunnel_zones, &other.tunnel_zones, tunnel_zone);
+        all(found, Kind::Tunnel, &self.tunnels, &other.tunnels, tunnel);
+        if let Some(timers) = self.failover
+            && (self.failover != other.failover
+                || found.is_relabelled(Kind::Failover, Failover::ID))
+        {
+            found.add(Failover::reference(), failover(timers));
+        }
+        unlike.objects
     }
 
     /// Every object, kind by kind in the order of [`Kind::ALL`].

@@ -10,20 +10,22 @@ mod error;
 mod failover;
 mod fields;
 mod lag;
+mod metadata;
 mod object_ref;
 mod objects;
 mod overlay;
 mod overlay_error;
+mod value;
 mod vlan_set;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use change::{Change, Difference, Prune};
 pub use error::TopologyError;
 pub use failover::{Failover, InvalidFailover};
 pub(crate) use fields::UNLIMITED;
-pub use fields::Value;
 pub use lag::{LacpOptions, Lag};
+pub use metadata::{InvalidMetadata, Metadata};
 pub use object_ref::{Kind, ObjectRef};
 pub use objects::{
     AccessPort, AdminState, Ageing, Attachment, Binding, Bridge, GatewayBridge, InvalidAgeing,
@@ -35,6 +37,7 @@ pub use overlay::{
     TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, Vtep, unfit_for_host, unfit_for_link,
 };
 pub use overlay_error::{OverlayError, Spot};
+pub use value::Value;
 pub use vlan_set::VlanSet;
 
 use crate::types::{Name, SegmentId, VlanId};
@@ -66,9 +69,27 @@ pub struct Topology {
     /// The fail-over timers. In a site, `None` stands for the defaults. A document that is laid over a site
     /// may spell the defaults out, to return to them.
     pub failover: Option<Failover>,
+    /// Descriptions and labels, of those objects that have any.
+    pub metadata: BTreeMap<ObjectRef, Metadata>,
 }
 
 impl Topology {
+    /// Replaces the description and labels of an object; returns those that it had.
+    pub(crate) fn set_metadata(&mut self, object: ObjectRef, metadata: Metadata) -> Metadata {
+        let old = if metadata.is_empty() {
+            self.metadata.remove(&object)
+        } else {
+            self.metadata.insert(object, metadata)
+        };
+        old.unwrap_or_default()
+    }
+
+    /// The objects whose description or labels are not the same in `other`.
+    pub(crate) fn metadata_unlike<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a ObjectRef> {
+        let objects = self.metadata.keys().chain(other.metadata.keys());
+        objects.filter(|object| self.metadata.get(object) != other.metadata.get(object)).collect()
+    }
+
     /// The VLAN links of one gateway bridge, by VID.
     pub fn links_of<'a>(
         &'a self,

@@ -178,7 +178,8 @@ fn plan_text(plan: &ApplyResponse, document: &Document, colour: Colour) -> Strin
         let holds_nothing = site::parse(&document.name, &document.text)
             .is_ok_and(|site| site.objects().next().is_none());
         let why = if holds_nothing { "the document holds no object" } else { "no differences" };
-        return format!("{why}: the site is at revision {}\n", plan.revision);
+        let notes = differences_text(&[], &plan.notes, colour);
+        return format!("{why}: the site is at revision {}\n{notes}", plan.revision);
     }
     let text = format!(
         "revision {}: {} to add, {} to change, {} to remove\n",

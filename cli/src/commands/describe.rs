@@ -1,5 +1,7 @@
 //! `sluice describe`: one object, its state, and everything that refers to it.
 
+pub(super) mod settings;
+
 use std::fmt::Write as _;
 use std::io::Write;
 
@@ -14,10 +16,11 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::kind::Kind;
-use crate::output::{Colour, Output, Report, grouped, word, yes};
+use crate::output::{Colour, Output, Report, grouped, indented, word};
 
 /// Kinds whose objects refer to others, and the fields that do.
-const REFERENCES: [(Kind, &[(&str, Kind)]); 6] = [
+const REFERENCES: [(Kind, &[(&str, Kind)]); 7] = [
+    (Kind::Lag, &[("members", Kind::Host)]),
     (
         Kind::Trunk,
         &[("gatewayBridge", Kind::GatewayBridge), ("host", Kind::Host), ("lag", Kind::Lag)],
@@ -108,7 +111,9 @@ async fn referrers(client: &Client, kind: Kind, name: &str) -> Result<Vec<String
 fn names(value: &Value, name: &str) -> bool {
     match value {
         Value::String(text) => text == name,
-        Value::Array(items) => items.iter().any(|item| item.as_str() == Some(name)),
+        Value::Array(items) => items.iter().any(|item| names(item, name)),
+        // A member of a LAG.
+        Value::Object(member) => member.get("host").is_some_and(|host| names(host, name)),
         _ => false,
     }
 }
@@ -118,16 +123,17 @@ fn spec_value(resource: &Resource) -> Result<Value, Failure> {
     let bare = Resource { spec: resource.spec.clone(), ..Resource::default() };
     let value = serde_json::to_value(bare)
         .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })?;
-    let spec = value.as_object().and_then(|object| object.values().find(|value| value.is_object()));
-    Ok(spec.cloned().unwrap_or_default())
+    let mut fields = value.as_object().into_iter().flatten();
+    let spec = fields.find(|(key, value)| *key != "labels" && value.is_object());
+    Ok(spec.map(|(_, spec)| spec.clone()).unwrap_or_default())
 }
 
 fn text(description: &Description, colour: Colour) -> Result<String, Failure> {
     let resource = &description.resource;
     let mut lines = vec![("Name".to_owned(), resource.name.clone())];
-    flatten("", &spec_value(resource)?, &mut lines);
+    lines.extend(settings::lines(&get::model(resource)?));
     if let Some(status) = &resource.status {
-        let programmed = format!("{} (revision {})", yes(status.programmed), status.revision);
+        let programmed = format!("{} (revision {})", get::programmed(status), status.revision);
         lines.push(("Programmed".to_owned(), programmed));
         if let Some(octets) = status.effective_mtu {
             lines.push(("Effective MTU".to_owned(), octets.to_string()));
@@ -142,10 +148,10 @@ fn text(description: &Description, colour: Colour) -> Result<String, Failure> {
         lines.push(("Dropped".to_owned(), frames(port.dropped_packets)));
         lines.push(("Stations".to_owned(), grouped(port.mac_entries)));
     }
-    let width = lines.iter().map(|(label, _)| label.len()).max().unwrap_or(0) + 1;
+    let width = lines.iter().map(|(label, _)| label.chars().count()).max().unwrap_or(0) + 1;
     let mut text = String::new();
     for (label, value) in lines {
-        _ = writeln!(text, "{:<width$}  {value}", format!("{label}:"));
+        _ = writeln!(text, "{:<width$}  {}", format!("{label}:"), indented(&value, width + 2));
     }
     let conditions = resource.status.as_ref().map_or(&[][..], |status| &status.conditions);
     text.push_str(if conditions.is_empty() { "" } else { "Conditions:\n" });
@@ -157,55 +163,4 @@ fn text(description: &Description, colour: Colour) -> Result<String, Failure> {
         _ = writeln!(text, "  {name}");
     }
     Ok(text)
-}
-
-/// The fields that are set, as lines: `stormControl.broadcast.burst` is a line of its own.
-fn flatten(path: &str, value: &Value, lines: &mut Vec<(String, String)>) {
-    let text = match value {
-        Value::Object(fields) => {
-            for (key, value) in fields {
-                let dot = if path.is_empty() { "" } else { "." };
-                flatten(&format!("{path}{dot}{key}"), value, lines);
-            }
-            return;
-        }
-        Value::Null => return,
-        // A list of objects with lists in them does not fit on a line.
-        Value::Array(items) if items.iter().any(is_nested) => {
-            for (index, item) in items.iter().enumerate() {
-                flatten(&format!("{path}[{index}]"), item, lines);
-            }
-            return;
-        }
-        Value::Array(items) => items.iter().map(item).collect::<Vec<_>>().join(", "),
-        Value::Number(tpid) if path == "tpid" => {
-            tpid.as_u64().map_or_else(String::new, |tpid| format!("{tpid:#06x}"))
-        }
-        other => item(other),
-    };
-    if !text.is_empty() {
-        lines.push((path.to_owned(), text));
-    }
-}
-
-fn is_nested(value: &Value) -> bool {
-    value.as_object().is_some_and(|fields| fields.values().any(Value::is_array))
-}
-
-/// A value on one line: VID ranges as in the site file, enum values without their prefix.
-fn item(value: &Value) -> String {
-    const PREFIXES: [&str; 6] =
-        ["ADMIN_STATE_", "POLICY_", "MODE_", "KIND_", "IP_VERSION_", "UDP_CHECKSUM_"];
-    match value {
-        Value::String(text) => match PREFIXES.iter().find(|prefix| text.starts_with(**prefix)) {
-            Some(prefix) => word(text, prefix),
-            None => text.clone(),
-        },
-        Value::Object(fields) => match (fields.get("first"), fields.get("last")) {
-            (Some(first), Some(last)) if first == last => first.to_string(),
-            (Some(first), Some(last)) => format!("{first}-{last}"),
-            _ => fields.values().map(item).collect::<Vec<_>>().join(" "),
-        },
-        other => other.to_string(),
-    }
 }

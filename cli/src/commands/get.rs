@@ -2,6 +2,7 @@
 
 use std::io::Write;
 
+use bridge_model::replicated::Object;
 use proto::v1::condition::Severity;
 use proto::v1::resource::Spec;
 use proto::v1::{
@@ -14,7 +15,7 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::kind::{self, Kind};
-use crate::output::{Output, Report, Table, exact_span, vid_ranges, word, yes};
+use crate::output::{Format, Output, Report, Table, exact_span, vid_ranges, word, yes};
 
 /// Shows one object, or all of a kind.
 pub(super) async fn run<W: Write>(
@@ -25,12 +26,12 @@ pub(super) async fn run<W: Write>(
     let kind = given.kind.kind;
     if let Some(name) = single(given.kind, given.name)? {
         let resource = fetch(client, kind, &name).await?;
-        let text = table(kind, std::slice::from_ref(&resource)).text();
+        let text = table(kind, std::slice::from_ref(&resource), out.format).text();
         out.report(&Report { value: &resource, names: vec![resource.name.clone()], text })?;
     } else {
         let list = list(client, kind).await?;
         let names = list.resources.iter().map(|resource| resource.name.clone()).collect();
-        let text = table(kind, &list.resources).text();
+        let text = table(kind, &list.resources, out.format).text();
         out.report(&Report { value: &list, names, text })?;
     }
     Ok(Exit::Ok)
@@ -52,6 +53,15 @@ pub(super) async fn fetch(client: &Client, kind: Kind, name: &str) -> Result<Res
     let task = format!("read {name}");
     let mut config = client.config();
     client.call(&task, config.get_resource(GetResourceRequest { name })).await
+}
+
+/// A resource as the model has it, whose fields are those of the site file.
+pub(super) fn model(resource: &Resource) -> Result<Object, Failure> {
+    proto::resource::read("resource", resource).map_err(|bad| {
+        let (field, why) = (bad.field, bad.description);
+        let reason = format!("{field}: {why}; if sluiced is newer, use its `sluice`, or -o yaml");
+        Failure::Encode { format: "an object of the site file", reason }
+    })
 }
 
 /// Reads all objects of a kind, page by page.
@@ -106,9 +116,12 @@ fn headings(kind: Kind) -> &'static [&'static str] {
 }
 
 /// The objects in columns, and whether the workers run them.
-fn table(kind: Kind, resources: &[Resource]) -> Table {
+fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
     let mut all = headings(kind).to_vec();
     all.extend(["PROGRAMMED", "CONDITION"]);
+    if format == Format::Wide {
+        all.extend(["DESCRIPTION", "LABELS"]);
+    }
     let mut table = Table::new(&all);
     for resource in resources {
         let mut cells = vec![short(&resource.name).to_owned()];
@@ -122,13 +135,17 @@ fn table(kind: Kind, resources: &[Resource]) -> Table {
             Severity::Info | Severity::Unspecified => worst.reason.clone(),
             Severity::Warning | Severity::Error => format!("{}: {}", worst.reason, worst.message),
         }));
+        if format == Format::Wide {
+            let labels = resource.labels.iter().map(|(key, value)| format!("{key}={value}"));
+            cells.extend([resource.description.clone(), labels.collect::<Vec<_>>().join(",")]);
+        }
         table.row(cells);
     }
     table
 }
 
 /// Whether this host runs the object, unless another one refuses the revision that has it.
-fn programmed(status: &ResourceStatus) -> String {
+pub(super) fn programmed(status: &ResourceStatus) -> String {
     match status.hosts.iter().find(|host| !host.programmed && !host.refusal.is_empty()) {
         Some(refusing) if status.programmed => format!("not on {}", refusing.host),
         _ => yes(status.programmed).to_owned(),
@@ -277,23 +294,4 @@ fn limit(limit: Option<&MacLimit>) -> String {
 }
 
 #[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn a_trunk_that_allows_nothing_on_a_lag_is_shown_so() {
-        let trunk = Trunk { lag: "b0".to_owned(), allowed_none: Some(true), ..Trunk::default() };
-
-        assert_eq!(trunk_cells(&trunk)[2..4], ["lags/b0", "none"]);
-        assert_eq!(trunk_cells(&Trunk::default())[3], "linked");
-    }
-
-    #[test]
-    fn configured_durations_are_not_rounded() {
-        for (seconds, nanos, text) in
-            [(300, 0, "5m"), (3661, 0, "3661s"), (1, 500_000_000, "1500ms")]
-        {
-            assert_eq!(exact_span(Some(&pbjson_types::Duration { seconds, nanos })), text);
-        }
-    }
-}
+mod tests;

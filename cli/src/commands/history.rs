@@ -134,7 +134,8 @@ pub(super) async fn delete<W: Write>(
     finish(&answer, given.dry_run, out)
 }
 
-fn finish<W: Write>(
+/// Shows the answer to a change.
+pub(super) fn finish<W: Write>(
     answer: &ChangeResponse,
     dry_run: bool,
     out: &mut Output<W>,

@@ -16,6 +16,7 @@ mod offline;
 mod ports;
 mod redundancy;
 mod request;
+mod set;
 mod status;
 mod tunnels;
 mod underlay;
@@ -72,6 +73,7 @@ async fn talk<W: Write>(
         Command::Underlay => underlay::run(&client, out).await,
         Command::Drops(given) => drops::run(&client, given, out).await,
         Command::Apply(given) => apply::apply(&client, &given, out).await,
+        Command::Set(given) => set::run(&client, &given, out).await,
         Command::Diff(given) => apply::diff(&client, &given, out).await,
         Command::Export => apply::export(&client, out).await,
         Command::Wait(given) => wait::run(&client, given, out).await,

@@ -4,6 +4,14 @@ use super::{Sort, Topic};
 
 const TERMS: &[(&str, &str)] = &[
     (
+        "description",
+        "A key of every object: any text of at most 4096 bytes, shown by `get -o wide` and `describe`. It has no effect on forwarding.",
+    ),
+    (
+        "labels",
+        "A key of every object: a mapping of at most 64 keys and values, such as {rack: r4}, for people and tools. It has no effect on forwarding.",
+    ),
+    (
         "backup",
         "The gateway that takes a VLAN over when the one that forwards it fails, without waiting for a leader.",
     ),

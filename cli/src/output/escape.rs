@@ -38,7 +38,7 @@ pub(super) fn is_unsafe(document: &str) -> bool {
 }
 
 /// The same JSON value, with those characters as `\u` escapes. They can occur only inside strings.
-pub(super) fn json(document: &str) -> String {
+pub(crate) fn json(document: &str) -> String {
     let mut safe = String::with_capacity(document.len());
     for c in document.chars() {
         if c != '\n' && needs_escape(c) {

@@ -12,7 +12,7 @@ use std::io::{self, Write};
 use bridge_model::text::Escaped;
 use serde::Serialize;
 
-pub(crate) use self::escape::{indented, lines as escaped_lines};
+pub(crate) use self::escape::{indented, json as escaped_json, lines as escaped_lines};
 pub(crate) use self::table::Table;
 pub(crate) use self::text::{
     OUTCOME, duration, exact_span, gap, grouped, moment, octets, outcome, rate, span, vid_ranges,

@@ -134,7 +134,20 @@ fn resource(name: &str, spec: Spec) -> Resource {
         ..ResourceStatus::default()
     };
     let etag = "41".to_owned();
-    Resource { name: name.to_owned(), spec: Some(spec), status: Some(status), etag }
+    let (description, labels) = match name {
+        "bridges/web" => {
+            ("Web tier\nNET-4711".to_owned(), [("owner".into(), "netops".into())].into())
+        }
+        _ => Default::default(),
+    };
+    Resource {
+        name: name.to_owned(),
+        spec: Some(spec),
+        status: Some(status),
+        etag,
+        description,
+        labels,
+    }
 }
 
 pub(crate) fn resources() -> Vec<Resource> {

@@ -50,6 +50,11 @@ impl ClusterService {
         let door = Door { backend: Arc::clone(&backend), audit };
         Self { backend, host, door }
     }
+
+    /// The conditions of this host.
+    pub(super) fn conditions(&self) -> Vec<v1::Condition> {
+        self.host.conditions()
+    }
 }
 
 #[tonic::async_trait]

@@ -3,6 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
+use axum::http::StatusCode;
 use bridge_model::replicated::Replicated;
 use bridge_model::types::{Name, Revision};
 use proto::v1::Condition;
@@ -18,6 +19,19 @@ pub fn health(conditions: &[Condition]) -> Health {
         Some(Severity::Warning) => Health::Degraded,
         Some(Severity::Error) => Health::Failed,
     }
+}
+
+/// The answer to `GET /healthz`: 200 exactly when `sluice status` exits with 0.
+pub(super) fn probe(conditions: &[Condition]) -> (StatusCode, String) {
+    let word = match health(conditions) {
+        Health::Ok => return (StatusCode::OK, "ok\n".to_owned()),
+        Health::Degraded => "degraded",
+        Health::Failed | Health::Unspecified => "failed",
+    };
+    let serious = conditions.iter().filter(|condition| condition.severity() > Severity::Info);
+    let mut reasons: Vec<&str> = serious.map(|condition| condition.reason.as_str()).collect();
+    reasons.dedup();
+    (StatusCode::SERVICE_UNAVAILABLE, format!("{word}: {}\n", reasons.join(" ")))
 }
 
 /// A member that cannot run a revision, and so stays at an older one.
@@ -48,5 +62,34 @@ impl fmt::Display for MemberRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { member, revision, why } = self;
         write!(f, "{member} cannot run revision {revision} and stays at an older one: {why}")
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_probe_succeeds_only_without_warnings_and_errors_and_names_their_reasons() {
+        let condition = |severity: Severity, reason: &str| Condition {
+            severity: severity.into(),
+            reason: reason.to_owned(),
+            ..Condition::default()
+        };
+        let all = [
+            condition(Severity::Error, "LINK_DOWN"),
+            condition(Severity::Error, "LINK_DOWN"),
+            condition(Severity::Warning, "PORT_WAITING"),
+            condition(Severity::Info, "STANDBY"),
+        ];
+        for (from, code, body) in [
+            (0, 503, "failed: LINK_DOWN PORT_WAITING\n"),
+            (2, 503, "degraded: PORT_WAITING\n"),
+            (3, 200, "ok\n"),
+            (4, 200, "ok\n"),
+        ] {
+            let (status, text) = probe(&all[from..]);
+            assert_eq!((status.as_u16(), text.as_str()), (code, body));
+        }
     }
 }

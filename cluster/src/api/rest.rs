@@ -118,8 +118,8 @@ async fn posted<T: DeserializeOwned + Name, A: Serialize>(
     )
 }
 
-async fn healthz() -> &'static str {
-    "ok\n"
+async fn healthz(State(services): State<Services>) -> (StatusCode, String) {
+    super::health::probe(&services.cluster.conditions())
 }
 
 async fn apply(State(services): State<Services>, request: HttpRequest) -> Response {

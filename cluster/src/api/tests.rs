@@ -4,6 +4,7 @@ mod admin;
 mod documents;
 mod limits;
 mod limits_page;
+mod metadata;
 mod objects;
 mod rest;
 mod watching;

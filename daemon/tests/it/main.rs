@@ -21,6 +21,7 @@ mod frames;
 mod gateway;
 mod lifecycle;
 mod macs;
+mod metadata;
 mod overlay;
 mod packets;
 mod protocols;

@@ -1,9 +1,12 @@
-//! What is accepted is shown truly: in the answer, in status and on every member.
+//! What is accepted is shown truly: in the answer, in status, on every member and to a health probe.
 
 use std::fmt::Write as _;
 use std::fs;
+use std::io::{Read as _, Write as _};
+use std::os::unix::net::UnixStream;
 
 use proto::failure::Failure;
+use proto::v1::status::Health;
 use proto::v1::{self, ErrorReason};
 
 use crate::client::Client;
@@ -36,6 +39,14 @@ fn transparent_on_b(count: usize) -> String {
     format!("hosts: [{{name: gw-a}}, {{name: gw-b}}]\nbridges: [{bridges}]\naccessPorts: [{ports}]")
 }
 
+fn healthz(gateway: &Gateway) -> String {
+    let mut stream = UnixStream::connect(gateway.socket()).unwrap();
+    stream.write_all(b"GET /healthz HTTP/1.1\r\nhost: local\r\nconnection: close\r\n\r\n").unwrap();
+    let mut answer = String::new();
+    stream.read_to_string(&mut answer).unwrap();
+    answer
+}
+
 #[test]
 fn what_check_warns_of_is_in_the_answer_in_status_and_on_the_object() {
     let (gateway, client) = start("gw-a", NULL_INTERFACES, Some(SITE));
@@ -59,6 +70,20 @@ fn what_check_warns_of_is_in_the_answer_in_status_and_on_the_object() {
         assert_eq!(apply(&client, SITE).unwrap().notes, [""; 0]);
         assert!(client.status().conditions.iter().all(|c| c.reason != "CONFIG_WARNING"));
     }
+    gateway.stop();
+}
+
+#[test]
+fn the_health_probe_agrees_with_status() {
+    let (gateway, client) =
+        start("gw-a", "", Some("hosts: [{name: gw-a}]\nbridges: [{name: web}]"));
+    wait_for("a healthy probe", || healthz(&gateway).starts_with("HTTP/1.1 200").then_some(()));
+
+    apply(&client, "accessPorts: [{name: a1, bridge: web, host: gw-a, interface: gone}]").unwrap();
+
+    assert_ne!(client.status().health(), Health::Ok);
+    let answer = healthz(&gateway);
+    assert!(answer.starts_with("HTTP/1.1 503") && answer.contains("PORT_WAITING"), "{answer}");
     gateway.stop();
 }
 

@@ -9,7 +9,7 @@ use prost::encoding::{
     DecodeContext, WireType, decode_key, decode_varint, encode_key, encode_varint, skip_field,
 };
 
-use super::kind_of;
+use super::{kind_of, metadata};
 use crate::failure::BadField;
 use crate::field::bad;
 use crate::messages::{self, Field};
@@ -21,12 +21,33 @@ const PATH: &str = "update_mask";
 /// `current` with the fields of the spec that `mask` names as they are in `update`: those that
 /// `update` does not set are cleared. A path is the name of a field of the spec (`ageing`), further
 /// fields of it behind dots (`storm_control.broadcast`), also with the spec's own name in front
-/// (`bridge.ageing`). Without a path, or with `*`, the whole spec is replaced.
+/// (`bridge.ageing`). `description`, `labels` and `labels.KEY` name those of the resource, and need no
+/// spec. Without a path, or with `*`, all of it is replaced.
 pub fn merge(
     current: &v1::Resource,
     update: &v1::Resource,
     mask: &[String],
 ) -> Result<v1::Resource, BadField> {
+    let mut merged = current.clone();
+    if mask.is_empty() {
+        metadata::merge(&mut merged, update, "*");
+    }
+    for path in mask {
+        metadata::merge(&mut merged, update, path);
+    }
+    let of_spec: Vec<&str> =
+        mask.iter().map(String::as_str).filter(|path| !metadata::is_path(path)).collect();
+    if mask.is_empty() || !of_spec.is_empty() {
+        merged.spec = merge_spec(current, update, &of_spec)?;
+    }
+    Ok(merged)
+}
+
+fn merge_spec(
+    current: &v1::Resource,
+    update: &v1::Resource,
+    mask: &[&str],
+) -> Result<Option<v1::resource::Spec>, BadField> {
     let (Some(old), Some(new)) = (&current.spec, &update.spec) else {
         return Err(bad("resource", &"it has no spec"));
     };
@@ -42,10 +63,9 @@ pub fn merge(
     if mask.is_empty() {
         merged.clone_from(&update);
     }
-    let says_allowed_none =
-        matches!(new, v1::resource::Spec::Trunk(trunk) if trunk.allowed_none.is_some());
+    let says_allowed_none = matches!(new, v1::resource::Spec::Trunk(trunk) if trunk.allowed_none.is_some() || !trunk.allowed.is_empty());
     for path in mask {
-        if path == "*" {
+        if *path == "*" {
             merged.clone_from(&update);
             continue;
         }
@@ -58,7 +78,7 @@ pub fn merge(
     }
     // What is decoded here was encoded here.
     let merged = v1::Resource::decode(merged.as_slice()).map_err(|why| bad(PATH, &why))?;
-    Ok(v1::Resource { spec: merged.spec, ..current.clone() })
+    Ok(merged.spec)
 }
 
 /// The numbers of the fields on the way from a resource to the field that `path` means.

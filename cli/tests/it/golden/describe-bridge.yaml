@@ -18,6 +18,11 @@ resource:
     createRevision: "12"
     updateRevision: "41"
   etag: "41"
+  description: |-
+    Web tier
+    NET-4711
+  labels:
+    owner: netops
   bridge:
     vni: 5001
     ageing: 300s
@@ -29,7 +34,4 @@ resource:
     neighborSuppression: true
     mssClamp: false
 referrers:
-- vlanLinks/gw/10
 - accessPorts/p1
-- tunnels/far
-- staticMacs/web/52:54:00:00:00:01

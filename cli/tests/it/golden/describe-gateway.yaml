@@ -17,6 +17,8 @@ resource:
     createRevision: "12"
     updateRevision: "41"
   etag: "41"
+  description: ""
+  labels: {}
   gatewayBridge:
     mode: MODE_STP_TRANSPARENT
     transit: true
@@ -24,7 +26,4 @@ resource:
     reserved:
     - address: 01:80:c2:00:00:21
       action: pass
-referrers:
-- trunks/trunk0
-- trunks/trunk1
-- vlanLinks/gw/10
+referrers: []

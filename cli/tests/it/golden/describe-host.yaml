@@ -17,6 +17,8 @@ resource:
     createRevision: "12"
     updateRevision: "41"
   etag: "41"
+  description: ""
+  labels: {}
   host:
     vtep:
     - "192.0.2.1"
@@ -38,7 +40,4 @@ resource:
       - "192.0.2.254"
       - "192.0.2.253"
 referrers:
-- trunks/trunk0
-- trunks/trunk1
 - accessPorts/p1
-- tunnelZones/underlay

@@ -24,6 +24,8 @@ resource:
     createRevision: "12"
     updateRevision: "41"
   etag: "41"
+  description: ""
+  labels: {}
   trunk:
     gatewayBridge: gw
     host: gw-a

@@ -17,6 +17,8 @@ resource:
     createRevision: "12"
     updateRevision: "41"
   etag: "41"
+  description: ""
+  labels: {}
   tunnel:
     zone: underlay
     remote: "192.0.2.9"

@@ -18,6 +18,11 @@ resources:
     createRevision: "12"
     updateRevision: "41"
   etag: "41"
+  description: |-
+    Web tier
+    NET-4711
+  labels:
+    owner: netops
   bridge:
     vni: 5001
     ageing: 300s

@@ -16,6 +16,8 @@ status:
   createRevision: "12"
   updateRevision: "41"
 etag: "41"
+description: ""
+labels: {}
 trunk:
   gatewayBridge: gw
   host: gw-a

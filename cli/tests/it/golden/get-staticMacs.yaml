@@ -17,6 +17,8 @@ resources:
     createRevision: "12"
     updateRevision: "41"
   etag: "41"
+  description: ""
+  labels: {}
   staticMac:
     bridge: web
     mac: "52:54:00:00:00:01"

@@ -17,6 +17,8 @@ resources:
     createRevision: "12"
     updateRevision: "41"
   etag: "41"
+  description: ""
+  labels: {}
   trunk:
     gatewayBridge: gw
     host: gw-a
@@ -57,6 +59,8 @@ resources:
     createRevision: "12"
     updateRevision: "41"
   etag: "41"
+  description: ""
+  labels: {}
   trunk:
     gatewayBridge: gw
     host: gw-a

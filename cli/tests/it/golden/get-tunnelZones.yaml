@@ -17,6 +17,8 @@ resources:
     createRevision: "12"
     updateRevision: "41"
   etag: "41"
+  description: ""
+  labels: {}
   tunnelZone:
     kind: KIND_GRE
     hosts: []
@@ -42,6 +44,8 @@ resources:
     createRevision: "12"
     updateRevision: "41"
   etag: "41"
+  description: ""
+  labels: {}
   tunnelZone:
     kind: KIND_VXLAN
     hosts:

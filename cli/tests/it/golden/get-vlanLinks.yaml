@@ -17,6 +17,8 @@ resources:
     createRevision: "12"
     updateRevision: "41"
   etag: "41"
+  description: ""
+  labels: {}
   vlanLink:
     gatewayBridge: gw
     vid: 10

@@ -153,3 +153,40 @@ fn the_path_allowed_also_sets_that_none_is_allowed() {
     let expected = v1::Trunk { allowed: Vec::new(), allowed_none: Some(true), ..trunk() };
     assert_eq!(merged(&none, &["allowed"]), expected);
 }
+
+#[test]
+fn a_list_of_vids_replaces_the_empty_list() {
+    let nothing = v1::Trunk { allowed: Vec::new(), allowed_none: Some(true), ..trunk() };
+
+    let merged = merge(&resource(&nothing), &resource(&trunk()), &["allowed".to_owned()]);
+
+    assert_eq!(merged.unwrap(), resource(&trunk()));
+}
+
+#[test]
+fn description_and_labels_change_only_as_far_as_the_mask_names_them() {
+    let noted = |description: &str, labels: &[(&str, &str)]| v1::Resource {
+        description: description.to_owned(),
+        labels: labels
+            .iter()
+            .map(|(key, value)| ((*key).to_owned(), (*value).to_owned()))
+            .collect(),
+        ..resource(&trunk())
+    };
+    let (old, new) = ([("a", "1"), ("x.io/b", "1")], [("a", "2"), ("c", "2")]);
+    let (current, update) = (noted("old", &old), noted("new", &new));
+    for (path, expected) in [
+        ("admin", noted("old", &old)),
+        ("description", noted("new", &old)),
+        ("labels", noted("old", &new)),
+        ("labels.a", noted("old", &[new[0], old[1]])),
+        ("labels.x.io/b", noted("old", &old[..1])),
+        ("labels.`x.io/b`", noted("old", &old[..1])),
+        ("*", noted("new", &new)),
+    ] {
+        assert_eq!(merge(&current, &update, &[path.to_owned()]).unwrap(), expected, "{path}");
+    }
+    let without_spec = v1::Resource { spec: None, ..update };
+    let merged = merge(&current, &without_spec, &["description".to_owned()]);
+    assert_eq!(merged.unwrap(), noted("new", &old));
+}

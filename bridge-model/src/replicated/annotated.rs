@@ -1,0 +1,53 @@
+//! An object together with its description and labels.
+
+use super::Object;
+use crate::topology::Metadata;
+
+/// An object with metadata that is not empty. Made by [`Object::with_metadata`], so never nested.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Annotated {
+    object: Object,
+    metadata: Metadata,
+}
+
+impl Annotated {
+    /// The object without its metadata.
+    pub const fn object(&self) -> &Object {
+        &self.object
+    }
+}
+
+impl Object {
+    /// This object with `metadata` in place of what it had.
+    #[must_use]
+    pub fn with_metadata(self, metadata: Metadata) -> Self {
+        let (object, _) = self.into_parts();
+        if metadata.is_empty() {
+            return object;
+        }
+        Self::Annotated(Box::new(Annotated { object, metadata }))
+    }
+
+    /// Its description and labels, if it has any.
+    pub fn metadata(&self) -> Option<&Metadata> {
+        match self {
+            Self::Annotated(annotated) => Some(&annotated.metadata),
+            _ => None,
+        }
+    }
+
+    /// The object without them: never [`Object::Annotated`].
+    pub fn bare(&self) -> &Self {
+        match self {
+            Self::Annotated(annotated) => &annotated.object,
+            bare => bare,
+        }
+    }
+
+    pub(super) fn into_parts(self) -> (Self, Metadata) {
+        match self {
+            Self::Annotated(annotated) => (annotated.object, annotated.metadata),
+            bare => (bare, Metadata::default()),
+        }
+    }
+}

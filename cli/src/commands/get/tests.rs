@@ -1,0 +1,82 @@
+use bridge_model::site;
+
+use super::*;
+
+/// The cells of the one object of a document, by heading.
+fn cells(document: &str) -> impl Fn(&str) -> String + use<> {
+    let object = site::parse_objects("test", document).unwrap().all_objects().remove(0);
+    let kind = object.reference().kind;
+    let text = table(kind, &[(&object).into()], Format::Wide).text();
+    move |heading| {
+        let (headings, row) = text.split_once('\n').unwrap();
+        row[headings.find(heading).unwrap()..].split("   ").next().unwrap().trim_end().to_owned()
+    }
+}
+
+/// A value is printed as `expected`, and that means the same when it is typed back.
+#[track_caller]
+fn check(document: &str, heading: &str, values: &[(&str, &str)]) {
+    let with = |value: &str| document.replace('@', value);
+    let read = |value: &str| site::parse_objects("test", &with(value)).unwrap();
+    for (written, expected) in values {
+        assert_eq!(cells(&with(written))(heading), *expected);
+        assert_eq!(read(&format!("'{expected}'")), read(written), "{expected}");
+    }
+}
+
+#[test]
+fn vlan_lists_are_shown_truly_and_can_be_typed_back() {
+    let values = [("[]", "none"), ("null", "linked"), ("[10, 20-30]", "10,20-30")];
+    check("trunks: [{name: t, gatewayBridge: gw, allowed: @}]", "ALLOWED", &values);
+}
+
+#[test]
+fn durations_are_not_rounded_and_can_be_typed_back() {
+    let values = [("300s", "5m"), ("3661s", "3661s"), ("86400s", "24h")];
+    check("bridges: [{name: web, ageing: @}]", "AGEING", &values);
+    let zone = cells("tunnelZones: [{name: dc, kind: gre, bfd: {interval: 1500ms}}]");
+    assert_eq!(zone("BFD"), "1500ms x 3");
+}
+
+#[test]
+fn keywords_names_addresses_and_labels_can_be_typed_back() {
+    let bridge = "bridges: [{name: web, transparent: @}]";
+    check(bridge, "TRANSPARENT", &[("true", "yes"), ("false", "no")]);
+    check("bridges: [{name: web, admin: @}]", "ADMIN", &[("down", "down")]);
+    check("bridges: [{name: web, labels: @}]", "LABELS", &[("{b: 2, a: 1}", "a=1,b=2")]);
+    let mode = "stp-transparent";
+    check("gatewayBridges: [{name: gw, mode: @}]", "MODE", &[(mode, mode)]);
+    check("trunks: [{name: t, gatewayBridge: gw, tpid: @}]", "TPID", &[("0x88a8", "0x88a8")]);
+    let zone = |key| format!("tunnelZones: [{{name: dc, kind: vxlan, {key}: @}}]");
+    check(&zone("hosts"), "HOSTS", &[("[a, b]", "a,b")]);
+    check(&zone("ipVersion"), "IP VERSION", &[("ipv6", "ipv6")]);
+    check(&zone("udpChecksum"), "UDP CHECKSUM", &[("zero", "zero")]);
+    check(&zone("bfd"), "BFD", &[("off", "off")]);
+    check(
+        "hosts: [{name: h, vtep: @}]",
+        "VTEP",
+        &[("[192.0.2.1, 'fd00::1']", "192.0.2.1,fd00::1")],
+    );
+    let mac = [("52-54-00-AA-00-01", "52:54:00:aa:00:01")];
+    check("staticMacs: [{bridge: web, port: p, mac: @}]", "MAC ", &mac);
+}
+
+#[test]
+fn a_lag_does_not_pass_for_an_interface_and_a_description_stays_in_its_cell() {
+    let trunk = cells(r#"trunks: [{name: t, gatewayBridge: gw, lag: b0, description: "a\nb\e"}]"#);
+
+    assert_eq!(trunk("INTERFACE"), "lags/b0");
+    assert_eq!(trunk("DESCRIPTION"), r"a\nb\u{1b}");
+}
+
+#[test]
+fn an_object_that_a_host_refuses_is_not_shown_as_programmed() {
+    let refusing = proto::v1::HostProgress {
+        host: "gw-b".to_owned(),
+        refusal: "too many bridges".to_owned(),
+        ..Default::default()
+    };
+    let status = ResourceStatus { programmed: true, hosts: vec![refusing], ..Default::default() };
+
+    assert_eq!(programmed(&status), "not on gw-b");
+}

@@ -1,0 +1,120 @@
+use proto::resource;
+
+use super::super::describe::settings;
+use super::*;
+
+fn object(document: &str) -> Object {
+    site::parse_objects("test", document).unwrap().all_objects().remove(0)
+}
+
+/// What the daemon makes of `current` with the request for these arguments.
+fn set(current: &Object, arguments: &[&str]) -> Result<Object, Failure> {
+    let assignments = arguments.iter().map(|text| Assignment::parse(text));
+    let assignments = assignments.collect::<Result<Vec<_>, _>>()?;
+    let changed = assign(current, &assignments)?;
+    let paths: Vec<_> = assignments.iter().flat_map(Assignment::mask_paths).collect();
+    let merged = resource::merge(&current.into(), &(&changed).into(), &paths).unwrap();
+    let merged = resource::read("resource", &merged).unwrap();
+    assert_eq!(merged, changed, "the mask {paths:?} misses a field");
+    Ok(merged)
+}
+
+#[test]
+fn one_field_changes_and_the_port_stays_bound() {
+    let port = |keys: &str| {
+        object(&format!(
+            "accessPorts: [{{name: p1, bridge: web, host: h, interface: vm1, {keys}}}]"
+        ))
+    };
+    let current = port("description: x, labels: {a: 1}");
+    for (arguments, expected) in [
+        (&["admin=down"][..], "description: x, labels: {a: 1}, admin: down"),
+        (&["description=", "labels.a="], ""),
+        (
+            &["description=[a]: \"b\" #=\n\u{9b}\u{e0041}😀", "labels="],
+            r#"description: "[a]: \"b\" #=\n\x9b\U000e0041😀""#,
+        ),
+        (&["labels.x.io/b={2}"], "description: x, labels: {a: 1, x.io/b: '{2}'}"),
+        (&["labels={b: 2}", "description=null"], "description: 'null', labels: {b: 2}"),
+    ] {
+        assert_eq!(set(&current, arguments).unwrap(), port(expected), "{arguments:?}");
+    }
+}
+
+#[test]
+fn allowed_goes_between_a_list_nothing_and_all() {
+    let trunk =
+        |list| object(&format!("trunks: [{{name: t, gatewayBridge: gw, allowed: {list}}}]"));
+    for from in ["[]", "[5]", "null"] {
+        for (typed, to) in [("none", "[]"), ("[]", "[]"), ("10,20-30", "[10, 20-30]"), ("", "null")]
+        {
+            assert_eq!(set(&trunk(from), &[&format!("allowed={typed}")]).unwrap(), trunk(to));
+        }
+    }
+}
+
+#[test]
+fn every_line_of_describe_can_be_typed_back() {
+    for (kind, identity, keys) in [
+        ("hosts", "name: h", "vtep: [192.0.2.1, 'fd00::1'], description: A B, labels: {x.io/a: b}"),
+        (
+            "bridges",
+            "name: web",
+            "vni: 7, ageing: 3661s, macLimit: 5, macLimitPolicy: drop, transparent: true, \
+             neighborSuppression: true, mssClamp: true, admin: down",
+        ),
+        ("gatewayBridges", "name: gw", "mode: stp-transparent, transit: true"),
+        (
+            "lags",
+            "name: b, members: []",
+            "lacp: passive, rate: slow, minLinks: 2, key: 7, systemPriority: 1, \
+             systemId: 52-54-00-00-00-07",
+        ),
+        (
+            "trunks",
+            "name: t, gatewayBridge: gw",
+            "lag: b, allowed: [10, 20-30], native: 10, tpid: 0x88a8, bpduGuard: true, rootGuard: true, \
+             stormControl: {broadcast: 500, multicast: unlimited, perVlan: {broadcast: 50}}",
+        ),
+        ("vlanLinks", "gatewayBridge: gw, vid: 10, innerVid: 7, bridge: web", "join: true"),
+        ("accessPorts", "name: p, bridge: web", "host: h, interface: vm1"),
+        ("staticMacs", "bridge: web, mac: 52-54-00-00-00-01, port: t", "vid: 10, innerVid: 7"),
+        (
+            "tunnelZones",
+            "name: dc, kind: vxlan",
+            "hosts: [a, b], ipVersion: ipv6, udpChecksum: zero, udpPort: 8472, dscp: copy, bfd: off",
+        ),
+        (
+            "tunnels",
+            "name: far, zone: dc, remote: 192.0.2.9",
+            "bridges: [web], bfd: {interval: 1500ms}",
+        ),
+    ] {
+        let plain = object(&format!("{kind}: [{{{identity}}}]"));
+        let full = object(&format!("{kind}: [{{{identity}, {keys}}}]"));
+        let lines = settings::lines(&full).into_iter().map(|(key, value)| format!("{key}={value}"));
+        let lines: Vec<String> = lines.collect();
+
+        let typed = set(&plain, &lines.iter().map(String::as_str).collect::<Vec<_>>());
+
+        assert_eq!(typed.unwrap(), full, "{lines:?}");
+    }
+}
+
+#[test]
+fn a_mistake_is_named_before_anything_is_sent() {
+    let port = object("accessPorts: [{name: p1, bridge: web, host: h, interface: vm1}]");
+    for (argument, words, exit) in [
+        ("admin", "expected KEY=VALUE", Exit::Usage),
+        ("=down", "expected a key", Exit::Usage),
+        ("labels={a", "expected a list or mapping", Exit::Usage),
+        ("name=p2", "cannot change what identifies accessPorts/p1", Exit::Usage),
+        ("admn=", "did you mean `admin`?", Exit::Invalid),
+        ("admin=sideways", "accessPorts/p1: \"sideways\" is not up or down", Exit::Invalid),
+        ("host=", "`interface` without `host`", Exit::Invalid),
+    ] {
+        let failure = set(&port, &[argument]).unwrap_err();
+        assert!(failure.to_string().contains(words), "{failure}");
+        assert_eq!(failure.exit(), exit, "{argument}");
+    }
+}

@@ -1,0 +1,41 @@
+//! The description and labels of a resource.
+
+use bridge_model::topology::Metadata;
+
+use crate::failure::BadField;
+use crate::field::bad;
+use crate::v1;
+
+/// Those that a request gives.
+pub(super) fn read(path: &str, resource: &v1::Resource) -> Result<Metadata, BadField> {
+    let v1::Resource { description, labels, .. } = resource;
+    Metadata::check_description(description)
+        .map_err(|why| bad(&format!("{path}.description"), &why))?;
+    Metadata::check_label_count(labels.len())
+        .and_then(|()| labels.iter().try_for_each(|(key, value)| Metadata::check_label(key, value)))
+        .map_err(|why| bad(&format!("{path}.labels"), &why))?;
+    Ok(Metadata { description: description.clone(), labels: labels.clone() })
+}
+
+/// Whether a path of an update mask is `description`, `labels` or `labels.KEY`.
+pub(super) fn is_path(path: &str) -> bool {
+    matches!(path, "description" | "labels") || path.starts_with("labels.")
+}
+
+/// Sets what `path` names of them as `update` has it. A label that `update` lacks is removed.
+pub(super) fn merge(merged: &mut v1::Resource, update: &v1::Resource, path: &str) {
+    if matches!(path, "description" | "*") {
+        merged.description.clone_from(&update.description);
+    }
+    if matches!(path, "labels" | "*") {
+        merged.labels.clone_from(&update.labels);
+    }
+    if let Some(key) = path.strip_prefix("labels.") {
+        // Field masks put a key with dots between backticks.
+        let key = key.strip_prefix('`').and_then(|key| key.strip_suffix('`')).unwrap_or(key);
+        match update.labels.get(key) {
+            Some(value) => merged.labels.insert(key.to_owned(), value.clone()),
+            None => merged.labels.remove(key),
+        };
+    }
+}
