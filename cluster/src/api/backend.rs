@@ -11,6 +11,7 @@ use tokio::sync::watch;
 
 use crate::host::{Cluster, Heard, Options, Report};
 use crate::node::{NodeStatus, Proposed};
+use crate::security::expiry::Expiry;
 
 /// A member of a cluster, as the services see it: [`Cluster`], and a stand-in for tests. The methods
 /// are those of [`Cluster`].
@@ -35,6 +36,8 @@ pub trait Backend: std::fmt::Debug + Send + Sync + 'static {
     fn status(&self) -> NodeStatus;
     /// Why the store cannot be used, while that lasts.
     fn trouble(&self) -> Option<String>;
+    /// The certificates of this host that have expired or soon will.
+    fn expiring(&self) -> Vec<Expiry>;
     /// What other hosts said, by name.
     fn reports(&self) -> BTreeMap<Name, Heard>;
     /// What this host says of itself.
@@ -98,6 +101,9 @@ impl Backend for Cluster {
     }
     fn trouble(&self) -> Option<String> {
         Cluster::trouble(self)
+    }
+    fn expiring(&self) -> Vec<Expiry> {
+        Cluster::expiring(self)
     }
     fn reports(&self) -> BTreeMap<Name, Heard> {
         Cluster::reports(self)

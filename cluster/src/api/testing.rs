@@ -166,6 +166,9 @@ impl Backend for FakeMember {
             ..NodeStatus::default()
         }
     }
+    fn expiring(&self) -> Vec<crate::security::expiry::Expiry> {
+        Vec::new()
+    }
     fn trouble(&self) -> Option<String> {
         None
     }

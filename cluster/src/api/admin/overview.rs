@@ -14,6 +14,7 @@ use super::super::{Backend, MemberRefusal, wire};
 use super::redundancy;
 use crate::host::{Heard, SILENCE, stranded};
 use crate::node::NodeStatus;
+use crate::security::expiry::Expiry;
 
 /// Who has so many entries less than the leader is behind.
 const BEHIND: u64 = 1000;
@@ -162,7 +163,12 @@ impl View<'_> {
             );
             return (Health::Unavailable, vec![note]);
         }
-        let mut notes = Vec::new();
+        let expiring = self.backend.expiring();
+        let mut notes: Vec<_> = expiring.iter().map(|expiry| expiry.message.clone()).collect();
+        // The others seem to be gone, and are not.
+        if expiring.iter().any(Expiry::cuts_off) && members.len() > 1 {
+            return (Health::Unavailable, notes);
+        }
         // A leader that was cut off finds out later than we do.
         let is_stuck = self.status.leader.is_none() || !votes.are_enough();
         if is_stuck {
@@ -217,6 +223,7 @@ impl View<'_> {
             notes.push(note);
         }
         let degraded = !waiting.is_empty()
+            || !expiring.is_empty()
             || !refusals.is_empty()
             || members.iter().any(|member| !member.reachable)
             || members.iter().any(|member| behind(&member));
