@@ -10,7 +10,7 @@ use proto::v1::ErrorReason;
 use tonic::{Extensions, Status};
 
 use super::Backend;
-use crate::security::audit::{Audit, Entry};
+use crate::security::audit::{Audit, Audited, Entry};
 use crate::security::{Caller, roles};
 
 /// The door of a service. REST comes through it like gRPC, so roles are asked here once more.
@@ -47,11 +47,11 @@ fn author(caller: &Caller, member: &Name) -> Author {
 
 impl Door {
     /// Does `work` for whom the role allows it, and writes down what became of it.
-    pub(super) async fn perform<T, F>(
+    pub(super) async fn perform<T: Audited, F>(
         &self,
         extensions: &Extensions,
         method: &str,
-        (id, request): (&str, &impl Message),
+        (id, request): (&str, &(impl Message + Audited)),
         work: impl FnOnce(Author) -> F,
     ) -> Result<T, Status>
     where
@@ -67,6 +67,7 @@ impl Door {
             let word = result.as_ref().err().map_or("OK", |failure| failure.reason.word());
             let after = self.backend.state().revision;
             let entry = Entry::new(&caller, method, word).request_id(id);
+            let entry = entry.objects(request, result.as_ref().ok());
             audit.record(entry.arguments(&request.encode_to_vec()).revisions(before.0, after.0));
         }
         Ok(result?)

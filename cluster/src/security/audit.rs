@@ -5,11 +5,13 @@
 //! off; [`Audit::head`] is there to be kept elsewhere and compared.
 //!
 //! Requests never wait for it: a thread of its own writes, and what it cannot take or write is counted, and
-//! the count stands in the next line that can be written. It holds no secrets: arguments appear as a digest
-//! only.
+//! the count stands in the next line that can be written. It holds no secrets: of a request's arguments it
+//! has a digest, and the names of what they act on.
 
+mod objects;
 mod verify;
 
+use std::collections::BTreeSet;
 use std::fs::{self, File, OpenOptions};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::net::SocketAddr;
@@ -26,8 +28,10 @@ use parking_lot::Mutex;
 use serde::{Deserialize, Serialize};
 use sha2::{Digest as _, Sha256};
 
+pub use objects::Audited;
 pub use verify::{Broken, Verified, verify};
 
+use super::token::{API_PREFIX, JOIN_PREFIX};
 use super::{Caller, hexadecimal, written};
 use crate::node::Wall;
 
@@ -40,6 +44,10 @@ const NOTHING: &str = "";
 /// The longest text from a request that is written, in octets.
 const TEXT_LIMIT: usize = 256;
 
+/// The most names in one line; the others are counted. With [`TEXT_LIMIT`] it keeps a line within
+/// [`LINE_LIMIT`], even if JSON needs six bytes for each one.
+const OBJECT_LIMIT: usize = 32;
+
 /// The longest line that is read, in octets.
 const LINE_LIMIT: u64 = 64 * 1024;
 
@@ -51,6 +59,9 @@ pub struct Entry {
     method: String,
     result: String,
     request_id: String,
+    objects: Vec<String>,
+    more_objects: u64,
+    dry_run: bool,
     arguments: Option<[u8; 32]>,
     before: Option<u64>,
     after: Option<u64>,
@@ -66,6 +77,9 @@ impl Entry {
             method: bounded(method),
             result: bounded(result),
             request_id: String::new(),
+            objects: Vec::new(),
+            more_objects: 0,
+            dry_run: false,
             arguments: None,
             before: None,
             after: None,
@@ -76,6 +90,17 @@ impl Entry {
     #[must_use]
     pub fn request_id(mut self, id: &str) -> Self {
         self.request_id = bounded(id);
+        self
+    }
+
+    /// The same with what the request acted on. It has no `result` if it failed.
+    #[must_use]
+    pub fn objects(mut self, request: &impl Audited, result: Option<&impl Audited>) -> Self {
+        let mut names = BTreeSet::from_iter(request.objects());
+        names.extend(result.into_iter().flat_map(Audited::objects));
+        self.objects = names.iter().take(OBJECT_LIMIT).map(|name| bounded(name)).collect();
+        self.more_objects = u64::try_from(names.len() - self.objects.len()).unwrap_or(u64::MAX);
+        self.dry_run = request.is_dry_run();
         self
     }
 
@@ -95,12 +120,13 @@ impl Entry {
     }
 }
 
+/// A text from a request, cut to the limit, and before a token that was given in place of a name.
 fn bounded(text: &str) -> String {
-    let mut end = text.len().min(TEXT_LIMIT);
-    while !text.is_char_boundary(end) {
-        end -= 1;
+    let text = &text[..text.floor_char_boundary(TEXT_LIMIT)];
+    match [API_PREFIX, JOIN_PREFIX].iter().filter_map(|prefix| text.find(prefix)).min() {
+        Some(token) => format!("{}<token>", &text[..token]),
+        None => text.to_owned(),
     }
-    text[..end].to_owned()
 }
 
 /// A line as it stands in the file.
@@ -117,6 +143,12 @@ struct Line {
     method: String,
     #[serde(default, skip_serializing_if = "String::is_empty")]
     request_id: String,
+    #[serde(default, skip_serializing_if = "Vec::is_empty")]
+    objects: Vec<String>,
+    #[serde(default, skip_serializing_if = "is_zero")]
+    more_objects: u64,
+    #[serde(default, skip_serializing_if = "std::ops::Not::not")]
+    dry_run: bool,
     #[serde(default, skip_serializing_if = "Option::is_none")]
     arguments_sha256: Option<String>,
     #[serde(default, skip_serializing_if = "String::is_empty")]
@@ -333,6 +365,9 @@ impl Log {
             remote: None,
             method: String::new(),
             request_id: String::new(),
+            objects: Vec::new(),
+            more_objects: 0,
+            dry_run: false,
             arguments_sha256: None,
             result: String::new(),
             revision_before: None,
@@ -351,6 +386,9 @@ impl Log {
             remote: entry.remote,
             method: entry.method.clone(),
             request_id: entry.request_id.clone(),
+            objects: entry.objects.clone(),
+            more_objects: entry.more_objects,
+            dry_run: entry.dry_run,
             arguments_sha256: entry.arguments.map(|digest| hexadecimal(&digest)),
             result: entry.result.clone(),
             revision_before: entry.before,

@@ -188,3 +188,38 @@ fn what_a_client_sends_cannot_make_lines_long_or_two_of_one() {
     assert_eq!(verify(&path).unwrap().lines, 1);
     assert!(fs::metadata(&path).unwrap().len() < 4096);
 }
+
+#[test]
+fn the_longest_line_counts_the_names_that_it_leaves_out_and_verifies() {
+    use proto::v1::batch_change_request::{Step, step};
+    let delete = |number| {
+        let name = format!("{number}{}", "\u{1}".repeat(1000));
+        let request = proto::v1::DeleteResourceRequest { name, ..Default::default() };
+        Step { step: Some(step::Step::Delete(request)) }
+    };
+    let steps = (0..100).map(delete).collect();
+    let batch = proto::v1::BatchChangeRequest { steps, ..Default::default() };
+    let (directory, long) = (TempDir::new().unwrap(), "\u{1}".repeat(1000));
+    let (audit, path) = audit(&directory, Bounds::default());
+
+    let entry = Entry::new(&Caller::local(&long), &long, &long).request_id(&long);
+    audit.record(entry.objects(&batch, None::<&u64>));
+
+    assert!(audit.flush(LIMIT));
+    assert_eq!(verify(&path).unwrap().lines, 1);
+    let line: Line = serde_json::from_slice(&fs::read(&path).unwrap()).unwrap();
+    assert_eq!((line.objects.len(), line.more_objects), (32, 68));
+}
+
+#[test]
+fn a_log_of_release_0_1_0_is_continued_and_verifies() {
+    let directory = TempDir::new().unwrap();
+    let old = r#"{"sequence":1,"previous":"","time":"2026-11-21T21:50:00.000Z","who":"local:root","method":"/sluice.v1.GatewayCluster/InitCluster","arguments_sha256":"e3b0c44298fc1c149afbf4c8996fb92427ae41e4649b934ca495991b7852b855","result":"OK","revision_before":0,"revision_after":0}"#;
+    fs::write(directory.path().join("audit.log"), format!("{old}\n")).unwrap();
+    let (audit, path) = audit(&directory, Bounds::default());
+
+    audit.record(entry(1).objects(&proto::v1::ConfirmRequest::default(), Some(&7)));
+
+    assert!(audit.flush(LIMIT));
+    assert_eq!(verify(&path).unwrap().lines, 2);
+}

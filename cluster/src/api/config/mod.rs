@@ -33,7 +33,7 @@ pub use self::document::{exceeded, read_whole, truncated};
 use self::draft::{Asked, Draft, NoDraft};
 use super::caller::Door;
 use super::{Backend, LocalHost, failures, wire};
-use crate::security::audit::Audit;
+use crate::security::audit::{Audit, Audited};
 
 /// How often a masked update is made again because the object changed meanwhile.
 const ATTEMPTS: usize = 8;
@@ -69,11 +69,11 @@ impl ConfigService {
     ///
     /// # Errors
     /// Those of `work`; the role does not allow it.
-    pub async fn perform<T, F>(
+    pub async fn perform<T: Audited, F>(
         &self,
         extensions: &Extensions,
         method: &str,
-        asked: (&str, &impl Message),
+        asked: (&str, &(impl Message + Audited)),
         work: impl FnOnce(Author) -> F,
     ) -> Result<T, Status>
     where
@@ -297,6 +297,12 @@ async fn in_background<T: Send + 'static>(
 ) -> Result<T, Failure> {
     let done = tokio::task::spawn_blocking(work).await;
     done.map_err(|error| Failure::new(ErrorReason::Internal, error.to_string()))
+}
+
+impl Audited for Outcome {
+    fn objects(&self) -> Vec<String> {
+        self.differences.iter().map(|difference| difference.object.to_string()).collect()
+    }
 }
 
 /// The object that a resource is about. The name may be left out where the spec has it.

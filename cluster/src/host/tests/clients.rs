@@ -229,3 +229,37 @@ async fn an_unknown_method_is_unimplemented_for_a_known_caller_only() {
         }
     }
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn the_audit_log_names_what_was_acted_on_and_no_secret() {
+    let a = founder().await;
+    let remote = Remote::of(&a).await;
+    let channel = remote.channel(with_certificate(&certificate(&a).await));
+    let mut config = GatewayConfigClient::new(channel.clone());
+    let mut cluster = GatewayClusterClient::new(channel);
+    let document = "bridges: [{name: web}, {name: db}]\n".to_owned();
+    let apply = v1::ApplyRequest { document, ..Default::default() };
+    let purpose = Some(Purpose::Api(v1::ApiRole::Viewer.into()));
+
+    config.apply(v1::ApplyRequest { validate_only: true, ..apply.clone() }).await.unwrap();
+    config.apply(apply).await.unwrap();
+    let made = cluster.create_token(v1::CreateTokenRequest { purpose, ..Default::default() }).await;
+    let made = made.unwrap().into_inner();
+    cluster.revoke_token(v1::RevokeTokenRequest { name: made.token.clone() }).await.unwrap_err();
+    cluster.remove_member(v1::RemoveMemberRequest { name: "gw-x".into() }).await.unwrap_err();
+
+    let log = || std::fs::read_to_string(a.options.directory.join("audit.log")).unwrap();
+    until("five lines", || log().matches('\n').count() == 5).await;
+    let lines: Vec<serde_json::Value> =
+        log().lines().map(|line| serde_json::from_str(line).unwrap()).collect();
+    let named: Vec<_> = lines.iter().map(|line| [&line["objects"], &line["dry_run"]]).collect();
+    let expected = serde_json::json!([
+        [["bridges/db", "bridges/web"], true],
+        [["bridges/db", "bridges/web"], null],
+        [[format!("tokens/{}", made.name)], null],
+        [["tokens/<token>"], null],
+        [["members/gw-x"], null],
+    ]);
+    assert_eq!(serde_json::json!(named), expected);
+    assert!(!log().contains(made.token.rsplit('.').next().unwrap()));
+}
