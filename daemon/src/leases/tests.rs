@@ -300,7 +300,7 @@ fn a_takeover_is_reported_once_even_if_the_next_epoch_overtakes_its_tables() {
 
     let leases = keeper.leases(None).unwrap();
     let reported = || {
-        let at = bridge_model::replicated::WallTime(0);
+        let at = WallTime(0);
         let takeovers = keeper.taken_over(&leases, &shared.site().topology, at);
         takeovers.iter().map(|one| format!("{} from {}", one.vids, one.from)).collect::<Vec<_>>()
     };
