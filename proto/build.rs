@@ -6,9 +6,10 @@ use std::{env, fs};
 
 use prost::Message;
 
-const FILES: [&str; 10] = [
+const FILES: [&str; 11] = [
     "v1/cluster",
     "v1/config",
+    "v1/credentials",
     "v1/error",
     "v1/host",
     "v1/redundancy",

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 use hyper_util::rt::TokioIo;
 use proto::v1::gateway_cluster_client::GatewayClusterClient;
 use proto::v1::gateway_config_client::GatewayConfigClient;
+use proto::v1::gateway_credentials_client::GatewayCredentialsClient;
 use proto::v1::gateway_state_client::GatewayStateClient;
 use time::OffsetDateTime;
 use tokio::net::UnixStream;
@@ -125,6 +126,11 @@ impl Client {
     pub(crate) fn cluster(&self) -> GatewayClusterClient<Connection> {
         GatewayClusterClient::new(self.channel.clone())
             .max_decoding_message_size(MESSAGE_OCTETS_MAX)
+    }
+
+    /// The part of the API for certificates and CAs.
+    pub(crate) fn credentials(&self) -> GatewayCredentialsClient<Connection> {
+        GatewayCredentialsClient::new(self.channel.clone())
     }
 
     /// Waits for an answer, no longer than `--timeout`. `task` says in the error what was tried.

@@ -11,14 +11,12 @@ use std::time::Duration;
 use bridge_model::capacity;
 use bridge_model::compile::LagTable;
 use bridge_model::lacp::{Data, Hold};
-use bridge_model::replicated::{
-    Action, Author, Change, ClusterId, Edit, Guards, Replicated, WallTime,
-};
+use bridge_model::replicated::{Action, Author, Change, Edit, Guards, Replicated, WallTime};
 use bridge_model::right::Line;
 use bridge_model::topology::{Kind, LinkKey, RedundancyMode};
 use bridge_model::types::{Name, Revision};
 use cluster::api::MemberRefusal;
-use cluster::host::{Cluster, Report, SILENCE, stranded};
+use cluster::host::{Cluster, HeartbeatKey, Report, SILENCE, stranded};
 use proto::v1::ErrorReason;
 use tokio::sync::{oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval};
@@ -60,8 +58,8 @@ pub struct Agent {
     pub retry_in: Option<u32>,
     /// Since when this host has had no lease although it needs one.
     pub unleased: Option<Duration>,
-    /// The cluster whose key the control thread has.
-    pub keyed: Option<ClusterId>,
+    /// The id of the key that the control thread has.
+    pub keyed: Option<[u8; 32]>,
     /// Since when a member has been one, for the time until it is heard first.
     pub members: BTreeMap<Name, Duration>,
     /// What a single failure would break.
@@ -304,10 +302,10 @@ impl Agent {
 
     /// Hands the control thread the key of probes.
     fn share_key(&mut self) {
-        if let Some((cluster, key)) = self.cluster.pulse_key(self.keyed)
+        if let Some(HeartbeatKey { cluster, id, key }) = self.cluster.pulse_key(self.keyed)
             && self.control.set_key(cluster, key)
         {
-            self.keyed = Some(cluster);
+            self.keyed = Some(id);
         }
     }
 
@@ -379,6 +377,7 @@ impl Agent {
         let view = ClusterView {
             leaderless: status.leaderless,
             trouble: self.cluster.trouble(),
+            rotation: state.rotation_progress(),
             silent,
             refusals: MemberRefusal::of_others(&state, &reports),
             unleased: self.unleased.map(|since| self.shared.now().saturating_sub(since)),

@@ -238,6 +238,10 @@ reasons! {
     Drained = "DRAINED", Info,
         "Other hosts forward its VLANs, and nobody takes over from them by this one. VLANs that nobody forwards are named as VLANS_WAITING.",
         "When the work on it is done: `sluice undrain`, on another host with its name.";
+    /// The CAs of the cluster are being replaced.
+    CaRotation = "CA_ROTATION", Info,
+        "The old and the new CAs are both trusted until the rotation is finished.",
+        "Do what the message says.";
     /// A change is undone unless somebody confirms it.
     OnTrial = "ON_TRIAL", Info,
         "None yet.",

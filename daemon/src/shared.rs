@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::compile::{HostView, Note, Numbering, Tables};
-use bridge_model::replicated::{Waiting, WallTime};
+use bridge_model::replicated::{RotationProgress, Waiting, WallTime};
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, Fid, MemberId, Name, Revision};
 use cluster::api::MemberRefusal;
@@ -106,6 +106,8 @@ pub struct ClusterView {
     pub leaderless: Option<Duration>,
     /// Why the store cannot be used, if so.
     pub trouble: Option<String>,
+    /// The CA rotation in progress.
+    pub rotation: Option<RotationProgress>,
     /// Members that were not heard for a while.
     pub silent: Vec<Name>,
     /// Other members that cannot run a revision.

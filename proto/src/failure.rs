@@ -82,6 +82,7 @@ impl ErrorReason {
             | Self::NotInitialised
             | Self::NoPeerAddress
             | Self::UpgradeRequired
+            | Self::RotationRefused
             | Self::NoOtherWay => Code::FailedPrecondition,
             Self::StorageFull | Self::Overloaded => Code::ResourceExhausted,
             Self::RevisionCompacted => Code::OutOfRange,

@@ -81,6 +81,13 @@ fn the_descriptor_set_names_every_file_it_needs_and_every_service() {
         .flat_map(|file| &file.service)
         .map(|service| service.name.as_str())
         .collect();
-    let all = ["GatewayCluster", "GatewayConfig", "GatewayState", "Peer", "Admission"];
+    let all = [
+        "GatewayCluster",
+        "GatewayConfig",
+        "GatewayCredentials",
+        "GatewayState",
+        "Peer",
+        "Admission",
+    ];
     assert_eq!(services, all);
 }

@@ -4,8 +4,8 @@ use std::fmt;
 use std::time::Duration;
 
 use super::{
-    BadToken, ClusterId, LogVersion, Member, NodeId, Object, Record, Token, TokenDigest, Trial,
-    WallTime,
+    BadToken, ClusterId, LogVersion, Member, NodeId, Object, Record, RotationRefusal, RotationStep,
+    Token, TokenDigest, Trial, WallTime,
 };
 use crate::right::Term;
 use crate::topology::{ObjectRef, Topology, TopologyError};
@@ -114,6 +114,8 @@ pub enum Action {
         /// Only its trunks of this gateway bridge.
         gateway: Option<Name>,
     },
+    /// A step of a CA rotation.
+    Rotate(Box<RotationStep>),
 }
 
 /// A change of the site: all of it or none.
@@ -264,6 +266,9 @@ pub enum Refusal {
     /// No token has this name.
     #[error("there is no token {0:?}")]
     NoSuchToken(String),
+    /// The CA rotation is not at that step.
+    #[error(transparent)]
+    Rotation(RotationRefusal),
 }
 
 fn limits(errors: &[TopologyError]) -> String {

@@ -19,6 +19,7 @@ mod limits;
 mod members;
 mod object;
 mod requests;
+mod rotation;
 mod site;
 mod tokens;
 mod version;
@@ -37,6 +38,10 @@ pub use history::{Cause, Forgotten, History, ObjectChange, Record};
 pub use members::{ClusterId, Member, MemberRole, Members, NodeId};
 pub use object::Object;
 pub use requests::{Outcome, Remembered, Requests};
+pub use rotation::{
+    Authorities, CaId, Replacement, Rotation, RotationPhase, RotationProgress, RotationRefusal,
+    RotationStep,
+};
 pub use tokens::{ApiRole, BadToken, Purpose, Token, TokenDigest, Tokens};
 pub use version::LogVersion;
 pub use waiting::Waiting;
@@ -99,6 +104,8 @@ pub struct Replicated {
     pub drained: BTreeMap<NodeId, Drain>,
     /// The newest failure on purpose.
     pub drill: Option<Drill>,
+    /// The rotation of the CAs, and those that are retired.
+    pub authorities: Arc<Authorities>,
     /// The newest version of any command in the log, even a refused one. It never goes down, and every
     /// member supports it.
     pub log_version: LogVersion,
@@ -128,6 +135,7 @@ impl Replicated {
             Action::Expel(id) => {
                 self.members.expel(*id)?;
                 self.drained.remove(id);
+                self.advance_rotation();
             }
             Action::Mint(token) => self.tokens.mint(token, self.clock)?,
             Action::Revoke(name) => self.tokens.revoke(name)?,
@@ -136,6 +144,7 @@ impl Replicated {
             Action::Drain { member, forced } => {
                 self.drain(*member, *forced, &command.author.name)?;
             }
+            Action::Rotate(step) => self.rotate(index, step).map_err(Refusal::Rotation)?,
             Action::Undrain(id) => self.undrain(*id)?,
             Action::Drill { member, gateway } => self.drill(index, *member, gateway.clone())?,
         }

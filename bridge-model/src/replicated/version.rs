@@ -52,6 +52,7 @@ impl Action {
             Self::Change(change) => of_change(change),
             Self::Restore(site) => of_site(site),
             Self::Grant(term) if term.failover.unless_default().is_some() => LogVersion::V2,
+            Self::Rotate(_) => LogVersion::V2,
             Self::Confirm(_)
             | Self::Revert { .. }
             | Self::Rollback { .. }

@@ -61,7 +61,11 @@ const fn longest(format: Format) -> usize {
 /// The key of a cluster's pulses, of its probes for loops, and of what hosts say as a VLAN passes: each begins with
 /// other words, so none can be taken for another.
 #[derive(Clone)]
-pub struct PulseKey(Hmac<Sha256>);
+pub struct PulseKey {
+    signing: Hmac<Sha256>,
+    /// While the cluster changes its key: the other one.
+    accepted: Option<Box<Hmac<Sha256>>>,
+}
 
 impl PulseKey {
     /// Of 32 octets that nobody outside the cluster knows.
@@ -69,18 +73,26 @@ impl PulseKey {
         // A key shorter than a block is filled up with zeros (RFC 2104 section 2).
         let mut block = [0; 64];
         block[..32].copy_from_slice(&secret);
-        Self(Hmac::new(&block.into()))
+        Self { signing: Hmac::new(&block.into()), accepted: None }
+    }
+
+    /// Signs as before, and also accepts what `other` signs.
+    #[must_use]
+    pub fn also_accepting(self, other: Self) -> Self {
+        Self { accepted: Some(Box::new(other.signing)), ..self }
     }
 
     /// The seal of `bytes`.
     pub(crate) fn tag(&self, bytes: &[u8]) -> [u8; TAG_LEN] {
-        let full: [u8; 32] = self.0.clone().chain_update(bytes).finalize().into_bytes().into();
+        let full: [u8; 32] =
+            self.signing.clone().chain_update(bytes).finalize().into_bytes().into();
         array(&full, 0).unwrap_or_default()
     }
 
     /// Whether `tag` is the seal of `bytes`.
     pub(crate) fn verifies(&self, bytes: &[u8], tag: &[u8]) -> bool {
-        self.0.clone().chain_update(bytes).verify_truncated_left(tag).is_ok()
+        let mut keys = [&self.signing].into_iter().chain(self.accepted.as_deref());
+        keys.any(|key| key.clone().chain_update(bytes).verify_truncated_left(tag).is_ok())
     }
 }
 

@@ -4,6 +4,7 @@ use std::path::PathBuf;
 use std::time::Duration;
 
 use clap::{ArgGroup, Args, Subcommand};
+use proto::v1::rotate_ca_request::Step;
 use proto::v1::{ApiRole, MemberRole};
 
 /// Subcommands of `cluster`.
@@ -37,6 +38,19 @@ pub(crate) enum Cluster {
     },
     /// Issue a certificate for a client of the API
     Certificate(ClusterCertificate),
+    /// List the certificates of this host and when they end; exit code 12 if one ends soon
+    Credentials,
+    /// Print the CAs that clients of the API should trust, as PEM
+    Ca,
+    /// Replace both CAs of the cluster while it runs
+    RotateCa {
+        /// What to do
+        #[arg(value_enum)]
+        step: RotationStep,
+        /// Finish without asking, though clients with the old CA are locked out
+        #[arg(short, long)]
+        yes: bool,
+    },
     /// Save the replicated state in a file
     Snapshot {
         /// The file
@@ -52,6 +66,28 @@ pub(crate) enum Cluster {
     },
     /// Compare the replicated state of all members; exit code 12 if they differ
     Hash,
+}
+
+/// A step of a CA rotation.
+#[derive(Clone, Copy, Debug, clap::ValueEnum)]
+pub(crate) enum RotationStep {
+    /// Make new CAs and move the members to them; exit code 12 while members are missing
+    Start,
+    /// Retire the old CAs, once clients of the API have the new one
+    Finish,
+    /// Discard the new CAs, unless all members trust them already
+    Abort,
+}
+
+impl RotationStep {
+    /// In the API.
+    pub(crate) const fn wire(self) -> Step {
+        match self {
+            Self::Start => Step::Start,
+            Self::Finish => Step::Finish,
+            Self::Abort => Step::Abort,
+        }
+    }
 }
 
 /// What a member is for.

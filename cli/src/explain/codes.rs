@@ -121,6 +121,10 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "No other host could forward some VLAN in the place of this one.",
             "Do what the message says. `sluice drain NAME --force` accepts that these VLANs stop.",
         ),
+        ErrorReason::RotationRefused => (
+            "The CA rotation is not at a point where this step is possible.",
+            "`sluice cluster credentials` shows what it waits for.",
+        ),
         ErrorReason::LastVoter => (
             "Without this member nobody would vote, and the cluster would end.",
             "Let another gateway or witness join first.",

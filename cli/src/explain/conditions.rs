@@ -236,6 +236,7 @@ const CONDITIONS: &[(&str, &str, &str)] = &[
         "Several hosts have trunks of a gateway bridge, and there are not three members to guard leases.",
         "Add a witness on a third machine: `sluice cluster token --join witness`.",
     ),
+    ("CA_ROTATION", "The CAs of the cluster are being replaced.", "Do what the message says."),
     (
         "ON_TRIAL",
         "A change is undone unless somebody confirms it.",

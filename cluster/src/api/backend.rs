@@ -7,6 +7,7 @@ use bridge_model::replicated::{Action, Author, NodeId, Replicated, RequestId};
 use bridge_model::types::Name;
 use proto::failure::Failure;
 use proto::v1;
+use proto::v1::rotate_ca_request::Step;
 use tokio::sync::watch;
 
 use crate::host::{Cluster, Heard, Options, Report};
@@ -72,6 +73,10 @@ pub trait Backend: std::fmt::Debug + Send + Sync + 'static {
         &self,
         request: v1::IssueCertificateRequest,
     ) -> Result<v1::IssueCertificateResponse, Failure>;
+    /// See the method of `GatewayCredentials`.
+    fn credentials(&self) -> v1::GetCredentialsResponse;
+    /// See the method of `GatewayCredentials`.
+    async fn rotate_ca(&self, author: Author, step: Step) -> Result<v1::RotateCaResponse, Failure>;
 }
 
 #[tonic::async_trait]
@@ -148,5 +153,11 @@ impl Backend for Cluster {
         request: v1::IssueCertificateRequest,
     ) -> Result<v1::IssueCertificateResponse, Failure> {
         Cluster::issue_certificate(self, request).await
+    }
+    fn credentials(&self) -> v1::GetCredentialsResponse {
+        Cluster::credentials(self)
+    }
+    async fn rotate_ca(&self, author: Author, step: Step) -> Result<v1::RotateCaResponse, Failure> {
+        Cluster::rotate_ca(self, author, step).await
     }
 }

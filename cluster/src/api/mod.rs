@@ -19,6 +19,7 @@ mod admin;
 mod backend;
 mod caller;
 mod config;
+mod credentials;
 mod failures;
 mod health;
 mod page;

@@ -16,6 +16,7 @@ use proto::limits::{
 };
 use proto::v1::gateway_cluster_server::GatewayClusterServer;
 use proto::v1::gateway_config_server::GatewayConfigServer;
+use proto::v1::gateway_credentials_server::GatewayCredentialsServer;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::sync::{Semaphore, watch};
 use tokio::task::JoinHandle;
@@ -28,6 +29,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use self::counted::Counted;
+use super::credentials::CredentialsService;
 use super::{Backend, ClusterService, ConfigService, LocalHost, rest};
 use crate::security::accept::{self, Kind, Refusals};
 use crate::security::audit::Audit;
@@ -110,10 +112,16 @@ impl Api {
         let config =
             ConfigService::new(Arc::clone(&backend), Arc::clone(&host), audit.clone(), stopped);
         let cluster = ClusterService::new(Arc::clone(&backend), host, audit.clone());
+        let credentials = CredentialsService::new(Arc::clone(&backend), audit.clone());
         let wall = Arc::clone(&backend.options().wall);
         let authenticator = Authenticator::new(Arc::new(move || backend.state()), wall, audit);
         let (health, health_service) = tonic_health::server::health_reporter();
-        let names = ["", "sluice.v1.GatewayConfig", "sluice.v1.GatewayCluster"];
+        let names = [
+            "",
+            "sluice.v1.GatewayConfig",
+            "sluice.v1.GatewayCluster",
+            "sluice.v1.GatewayCredentials",
+        ];
         let names: Arc<[String]> =
             names.iter().chain(extra_names).map(|name| (*name).to_owned()).collect();
         for name in names.iter() {
@@ -137,6 +145,7 @@ impl Api {
         let routes = extra(&config)
             .add_service(config_server(REQUEST_BYTES))
             .add_service(cluster_server)
+            .add_service(GatewayCredentialsServer::new(credentials))
             .add_service(health_service)
             .add_service(reflection().build_v1().map_err(invalid)?)
             .add_service(reflection().build_v1alpha().map_err(invalid)?);

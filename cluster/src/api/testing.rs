@@ -169,6 +169,16 @@ impl Backend for FakeMember {
     fn expiring(&self) -> Vec<crate::security::expiry::Expiry> {
         Vec::new()
     }
+    fn credentials(&self) -> v1::GetCredentialsResponse {
+        v1::GetCredentialsResponse::default()
+    }
+    async fn rotate_ca(
+        &self,
+        _: Author,
+        _: v1::rotate_ca_request::Step,
+    ) -> Result<v1::RotateCaResponse, Failure> {
+        Err(Failure::new(ErrorReason::NotInitialised, "there are no CAs"))
+    }
     fn trouble(&self) -> Option<String> {
         None
     }

@@ -6,7 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{
-    Action, Author, MemberRole, Members, NodeId, Purpose, Replicated, Token, TokenDigest, WallTime,
+    Action, Author, MemberRole, Members, NodeId, Purpose, Replicated, RotationPhase, Token,
+    TokenDigest, WallTime,
 };
 use bridge_model::types::Name;
 use nix::ifaddrs::getifaddrs;
@@ -103,8 +104,8 @@ pub(super) async fn create_token(
     };
     let (digest, text) = match purpose {
         Purpose::Join(_) => {
-            let addresses = join_addresses(shared, &shared.state());
-            let authority = pki::fingerprint(trust.certificate(Root::Peer));
+            let state = shared.state();
+            let (addresses, authority) = (join_addresses(shared, &state), pin(&trust, &state)?);
             let token = JoinToken::generate(addresses, authority).map_err(|error| {
                 Failure::new(ErrorReason::NoPeerAddress, format!("no token can be made: {error}"))
             })?;
@@ -122,6 +123,20 @@ pub(super) async fn create_token(
         name,
         expire_time: Some(proto::replicated::timestamp(expires)),
     })
+}
+
+/// The CA that a join token pins: the one that members present, or are about to.
+fn pin(trust: &Trust, state: &Replicated) -> Result<[u8; 32], Failure> {
+    match &state.authorities.rotation {
+        Some(rotation) if rotation.phase > RotationPhase::Trust => {
+            Ok(pki::fingerprint(&rotation.peer.certificate))
+        }
+        _ => trust
+            .trusted(Root::Peer)
+            .first()
+            .map(|ca| pki::fingerprint(ca))
+            .ok_or_else(not_initialised),
+    }
 }
 
 /// Tokens and certificates name callers in the same way.
@@ -258,7 +273,7 @@ pub(super) async fn issue_certificate(
         Ok(v1::IssueCertificateResponse {
             certificate: pki::certificate_pem(&issued.certificate),
             key: issued.key.pem().to_string(),
-            ca: pki::certificate_pem(authority.certificate()),
+            ca: trust.client_bundle(),
         })
     })
     .await

@@ -24,8 +24,9 @@ use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use super::admin::blocking;
+use super::layout::KeysLock;
 use super::shared::Shared;
-use super::trust::Trust;
+use super::trust::{Handed, Trust};
 use crate::node::Node;
 use crate::security::identity::key_digest;
 use crate::security::pki::Root;
@@ -98,8 +99,8 @@ impl Admission {
             None => self.redeem(&node, &state, &secret, candidate, supported).await?,
         };
         let certificate = sign(&trust, &state, &request, me.cluster, admitted.id).await?;
-        blocking(move || respond(&trust, me.cluster.0.to_vec(), &state, &admitted, certificate))
-            .await
+        let directory = self.shared.directory.clone();
+        blocking(move || respond(&directory.lock_keys()?, &state, &admitted, certificate)).await
     }
 
     /// The secret of a token that this member knows; a stranger has none.
@@ -223,34 +224,30 @@ fn judge(token: Option<&Token>, now: WallTime) -> Result<MemberRole, Failure> {
     }
 }
 
-/// Whoever may vote may admit others, and gets what it takes.
 fn respond(
-    trust: &Trust,
-    cluster_id: Vec<u8>,
+    keys: &KeysLock,
     state: &Replicated,
     member: &Member,
     certificate: Vec<u8>,
 ) -> Result<cluster::JoinResponse, Failure> {
-    let secret = |root| -> Result<Vec<u8>, Failure> {
-        if member.role == MemberRole::Host {
-            return Ok(Vec::new());
-        }
-        Ok(trust.authority(root)?.map_or_else(Vec::new, |held| held.key().pkcs8().to_vec()))
-    };
+    let peer = Handed::to(member.role, keys, Root::Peer)?;
+    let client = Handed::to(member.role, keys, Root::Client)?;
     let node = |member: &Member| cluster::Node {
         id: member.id.0,
         address: member.address.clone(),
         name: member.name.to_string(),
     };
     Ok(cluster::JoinResponse {
-        cluster_id: cluster_id.into(),
+        cluster_id: state.cluster.0.to_vec().into(),
         id: member.id.0,
         role: member_role_number(member.role),
         certificate: certificate.into(),
-        peer_ca: trust.certificate(Root::Peer).to_vec().into(),
-        client_ca: trust.certificate(Root::Client).to_vec().into(),
-        peer_ca_key: secret(Root::Peer)?.into(),
-        client_ca_key: secret(Root::Client)?.into(),
+        peer_ca: peer.established.certificate,
+        client_ca: client.established.certificate,
+        peer_ca_key: peer.established.key,
+        client_ca_key: client.established.key,
+        further_peer_cas: peer.further,
+        further_client_cas: client.further,
         members: state.members.iter().map(node).collect(),
         refused: None,
     })

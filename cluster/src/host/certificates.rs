@@ -1,16 +1,34 @@
 //! The certificates that this host presents and trusts, and which of them end soon.
 
+use proto::v1;
 use rustls_pki_types::CertificateDer;
 
 use super::Cluster;
 use super::shared::Shared;
 use crate::security::expiry::{self, Expiry, InUse, Renewal, Usage};
+use crate::security::hexadecimal;
 use crate::security::pki::{self, Root};
 
 impl Cluster {
     /// The certificates of this host that have expired or soon will.
     pub fn expiring(&self) -> Vec<Expiry> {
         expiring(&self.shared)
+    }
+
+    /// See `GatewayCredentials.GetCredentials`.
+    pub fn credentials(&self) -> v1::GetCredentialsResponse {
+        let info = |held: InUse| v1::CertificateInfo {
+            usage: held.usage.word().to_owned(),
+            subject: held.subject,
+            sha256: hexadecimal(&held.fingerprint),
+            expire_time: Some(proto::replicated::timestamp(held.not_after)),
+        };
+        v1::GetCredentialsResponse {
+            certificates: in_use(&self.shared).into_iter().map(info).collect(),
+            ca: self.shared.trust().map(|trust| trust.client_bundle()).unwrap_or_default(),
+            rotation: self.state().rotation_progress().map(Into::into),
+            warnings: self.expiring().into_iter().map(|expiry| expiry.message).collect(),
+        }
     }
 }
 
@@ -20,15 +38,15 @@ pub(super) fn expiring(shared: &Shared) -> Vec<Expiry> {
 }
 
 /// What the listeners use, which differs from the files if those were replaced by unusable ones.
-pub(super) fn in_use(shared: &Shared) -> Vec<InUse> {
+fn in_use(shared: &Shared) -> Vec<InUse> {
     let (trust, api) = (shared.trust(), shared.remote_api.lock().material.clone());
     let mut all = Vec::new();
     let mut client_cas = Vec::new();
     if let Some(trust) = &trust {
         let own = trust.material().certificate();
         all.extend(own.and_then(|own| InUse::read(Usage::Member, &own)));
-        all.extend(authorities(Root::Peer, &trust.material().authorities()));
-        client_cas = vec![trust.certificate(Root::Client).clone()];
+        all.extend(authorities(Root::Peer, &trust.trusted(Root::Peer)));
+        client_cas = trust.trusted(Root::Client);
     }
     if let Some(api) = api {
         client_cas = api.authorities();

@@ -8,9 +8,12 @@ use proto::cluster::{
     AdminRequest, AdminResponse, PeerError, PeerRequest, PeerResponse, admin_request, peer_error,
     peer_request, peer_response,
 };
+use proto::failure::Failure;
+use proto::v1::ErrorReason;
 
 use super::shared::Shared;
-use super::{gossip, renew};
+use super::{gossip, renew, rotation};
+use crate::security::identity::{Certified, MemberIdentity};
 use crate::transport::Handler;
 
 /// Answers for whichever node runs.
@@ -19,12 +22,38 @@ pub(super) struct HostHandler(pub(super) Arc<Shared>);
 
 #[tonic::async_trait]
 impl Handler for HostHandler {
+    async fn authorise(
+        &self,
+        sender: &Certified<MemberIdentity>,
+        request: &PeerRequest,
+    ) -> Result<(), Failure> {
+        sender.check_issuers(&self.0.state().authorities.retired)?;
+        let Some(peer_request::Message::Admin(AdminRequest {
+            step: Some(admin_request::Step::NewCaKeys(_)),
+        })) = request.message
+        else {
+            return Ok(());
+        };
+        // Other messages give a member that this one has not heard of the benefit of the doubt. Whoever has
+        // the old CA's key could use that, so this one is checked against the newest list.
+        let state = self.0.node()?.read().await?;
+        let listed = state.members.get(sender.identity.node);
+        if listed.is_some_and(|member| member.key == sender.key && member.role.may_vote()) {
+            return Ok(());
+        }
+        let message = "the keys of the CAs are for listed gateways and witnesses only";
+        Err(Failure::new(ErrorReason::RoleInsufficient, message))
+    }
+
     async fn handle(&self, request: PeerRequest) -> PeerResponse {
         match request.message {
             Some(peer_request::Message::Gossip(_)) => self.gossip(request),
             Some(peer_request::Message::Admin(AdminRequest {
                 step: Some(admin_request::Step::Renew(ref csr)),
             })) => self.renew(&request, csr.to_vec()).await,
+            Some(peer_request::Message::Admin(AdminRequest {
+                step: Some(admin_request::Step::NewCaKeys(_)),
+            })) => admin_answer(rotation::share_keys(&self.0).await),
             _ => self.node(request).await,
         }
     }
@@ -68,15 +97,10 @@ impl HostHandler {
             Ok(from) => from,
             Err(refused) => return answer(peer_response::Message::Error(refused)),
         };
-        let message = match renew::issue(&self.0, from, csr).await {
-            Ok(certificate) => {
-                AdminResponse { certificate: certificate.into(), ..AdminResponse::default() }
-            }
-            Err(failure) => {
-                AdminResponse { refused: Some((&failure).into()), ..AdminResponse::default() }
-            }
-        };
-        answer(peer_response::Message::Admin(message))
+        let issued = renew::issue(&self.0, from, csr).await;
+        admin_answer(
+            issued.map(|der| AdminResponse { certificate: der.into(), ..AdminResponse::default() }),
+        )
     }
 
     fn gossip(&self, request: PeerRequest) -> PeerResponse {
@@ -91,6 +115,14 @@ impl HostHandler {
         let response = gossip::receive(shared, from, gossip);
         answer(peer_response::Message::Gossip(response))
     }
+}
+
+fn admin_answer(result: Result<AdminResponse, Failure>) -> PeerResponse {
+    let refused = |failure: Failure| AdminResponse {
+        refused: Some((&failure).into()),
+        ..AdminResponse::default()
+    };
+    answer(peer_response::Message::Admin(result.unwrap_or_else(refused)))
 }
 
 fn refusal(reason: peer_error::Reason, message: String) -> PeerError {

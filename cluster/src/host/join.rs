@@ -10,13 +10,11 @@ use std::time::Duration;
 use bridge_model::replicated::{ClusterId, MemberRole, NodeId};
 use bridge_model::site;
 use bridge_model::topology::Topology;
-use prost::bytes::Bytes;
 use proto::cluster::admission_client::AdmissionClient;
 use proto::cluster::{JoinRequest, JoinResponse};
 use proto::failure::Failure;
 use proto::v1::{self, ErrorReason};
 use rustls::ClientConfig;
-use rustls_pki_types::CertificateDer;
 use tokio::sync::{mpsc, oneshot};
 
 use super::SILENCE;
@@ -24,7 +22,7 @@ use super::admin::{blocking, no_peer_address, voters_and_notes};
 use super::admission::token_invalid;
 use super::life::Order;
 use super::shared::{Shared, others};
-use super::trust::{self, Given};
+use super::trust;
 use crate::security::files::KeyDirectory;
 use crate::security::identity::MemberIdentity;
 use crate::security::tls;
@@ -211,22 +209,15 @@ async fn stage(shared: &Arc<Shared>, response: JoinResponse) -> Result<Identity,
     let cluster = response.cluster_id.as_ref().try_into().map(ClusterId);
     let cluster = cluster.map_err(|_| nonsense("the identity of the cluster"))?;
     let identity = Identity { cluster, node: NodeId(response.id) };
-    let of = |der: Bytes| CertificateDer::from(der.to_vec());
     let certified = MemberIdentity::from_certificate(&response.certificate)
         .map_err(|error| nonsense(&error.to_string()))?;
     if certified.identity != (MemberIdentity { cluster, node: identity.node }) {
         return Err(nonsense("its certificate is for somebody else"));
     }
-    let given = Given {
-        certificate: of(response.certificate),
-        peer_ca: of(response.peer_ca),
-        client_ca: of(response.client_ca),
-        keys: (response.peer_ca_key.to_vec(), response.client_ca_key.to_vec()),
-    };
     let directory = shared.directory.clone();
     blocking(move || {
         let (_keys, staging) = (directory.lock_keys()?, directory.joining());
-        trust::keep(&staging.tls(), &given)?;
+        trust::keep(&staging.tls(), response)?;
         let path = staging.fresh_store()?;
         let store = Store::open(&path, Execution::Inline).map_err(|error| storage(&error))?;
         store.set_identity(identity).map_err(|error| storage(&error))?;

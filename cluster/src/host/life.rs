@@ -14,7 +14,7 @@ use super::listener::Listener;
 use super::shared::Shared;
 use super::transport::Switchable;
 use super::trust::Trust;
-use super::{StartError, drained, gossip, renew, rights, settle};
+use super::{StartError, drained, gossip, renew, rights, rotation, settle};
 use crate::node::{Node, NodeOptions};
 use crate::store::{Execution, Identity, Store, StoreError};
 use crate::transport::Transport;
@@ -292,6 +292,7 @@ impl Life {
         tasks.spawn(settle::show(self.shared.clone(), node.clone(), identity));
         tasks.spawn(settle::settle(self.shared.clone(), node.clone(), identity));
         tasks.spawn(renew::run(self.shared.clone(), identity, transport.clone()));
+        tasks.spawn(rotation::run(self.shared.clone(), identity, transport.clone()));
         if let Some(leases) = self.shared.leases.get() {
             tasks.spawn(rights::run(self.shared.clone(), node.clone(), identity, leases.clone()));
         }

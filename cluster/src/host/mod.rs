@@ -6,6 +6,7 @@
 //!      |                          |-- settle: first site, name and address, Begin
 //!      |                          |-- gossip: one task for each other member
 //!      |                          |-- renew: certificates, before they end
+//!      |                          |-- rotation: new CAs, phase by phase
 //!      |                          `-- listener: handler (members), admission (hosts that join)
 //!      `---- shared: the one state, the stations, reports, keys
 //! ```
@@ -27,6 +28,7 @@ mod notes;
 mod remote;
 mod renew;
 mod rights;
+mod rotation;
 mod settle;
 mod shared;
 mod terms;
@@ -42,9 +44,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{
-    Action, Author, ClusterId, LogVersion, MemberRole, NodeId, Replicated, RequestId,
+    Action, Author, LogVersion, MemberRole, NodeId, Replicated, RequestId,
 };
-use bridge_model::right::{Epoch, PulseKey};
+use bridge_model::right::Epoch;
 use bridge_model::topology::Topology;
 use bridge_model::types::{Name, Revision};
 use proto::failure::Failure;
@@ -58,6 +60,7 @@ pub use self::gossip::SILENCE;
 pub use self::layout::has_store;
 use self::life::Order;
 use self::shared::Shared;
+pub use self::trust::HeartbeatKey;
 use crate::leases::{Failed, Leases};
 use crate::macs::Registry;
 use crate::node::{NodeStatus, Proposed, Timing, Wall};
@@ -254,13 +257,10 @@ impl Cluster {
         self.shared.leases.get()
     }
 
-    /// The key that all members have which may forward by a lease, and whose it is. `None`: this host does not
-    /// have it, or not yet, or it is that of the cluster that is `known`.
-    pub fn pulse_key(&self, known: Option<ClusterId>) -> Option<(ClusterId, PulseKey)> {
-        let trust = self.shared.trust()?;
-        let cluster = trust.identity().cluster;
-        let is_new = known != Some(cluster);
-        is_new.then(|| trust.pulse_key()).flatten().map(|key| (cluster, key))
+    /// The key of heartbeats and loop probes. `None`: this host does not have it, or not yet, or its id is
+    /// the `known` one.
+    pub fn pulse_key(&self, known: Option<[u8; 32]>) -> Option<HeartbeatKey> {
+        self.shared.trust()?.heartbeat_key().clone().filter(|key| known != Some(key.id))
     }
 
     /// What other hosts said, by name.

@@ -1,15 +1,19 @@
 //! What serving clients needs of the host: a certificate for remote ones, and the audit log.
 
+use std::collections::BTreeSet;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
+use bridge_model::replicated::CaId;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 
+use super::layout::KeysLock;
 use super::shared::Shared;
 use super::{Cluster, Options};
 use crate::security::audit::{Audit, Bounds};
-use crate::security::files::KeyDirectory;
+use crate::security::files::{self, KeyDirectory};
+use crate::security::identity::{issuer_id, server_names};
 use crate::security::pki::{self, Root};
 use crate::security::reload::Material;
 use crate::security::tls;
@@ -67,7 +71,8 @@ pub(super) fn renew_server(shared: &Shared, address: SocketAddr) -> Result<bool,
     let keys = shared.directory.lock_keys()?;
     let files = &keys.files;
     let path = files.server_paths().certificate;
-    let Some(authority) = files.load_authority(Root::Client).map_err(|error| unusable(&error))?
+    let Some(authority) =
+        files.established_authority(Root::Client).map_err(|error| unusable(&error))?
     else {
         return Ok(false);
     };
@@ -94,9 +99,31 @@ pub(super) fn renew_server(shared: &Shared, address: SocketAddr) -> Result<bool,
     let certificate = authority.issue_server(&key, &api_names(&shared.options, address), now);
     let certificate = certificate.map_err(|error| unusable(&error))?;
     files.save_server(&certificate).map_err(|error| unusable(&error))?;
+    reload(shared).map(|()| true)
+}
+
+/// Moves a server certificate from a retired CA to the new one, with the same names, and has the listener
+/// trust what the files say now.
+pub(super) fn leave_retired_ca(
+    shared: &Shared,
+    keys: &KeysLock,
+    retired: &BTreeSet<CaId>,
+) -> Result<(), Failure> {
+    // A file that is missing or unreadable is not from a retired CA.
+    let chain =
+        files::read_certificates(&keys.files.server_paths().certificate).unwrap_or_default();
+    if let Some(own) = chain.first().filter(|own| retired.contains(&issuer_id(own)))
+        && let Some(authority) = keys.files.load_authority(Root::Client)?
+    {
+        let (key, now) = (keys.files.server_key()?, (shared.options.wall)());
+        keys.files.save_server(&authority.issue_server(&key, &server_names(own), now)?)?;
+    }
+    reload(shared)
+}
+
+fn reload(shared: &Shared) -> Result<(), Failure> {
     let material = shared.remote_api.lock().material.clone();
-    material.inspect(|material| material.reload());
-    Ok(true)
+    material.map_or(Ok(()), |material| material.reload())
 }
 
 fn unusable(why: &dyn ToString) -> Failure {

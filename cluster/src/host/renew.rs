@@ -8,7 +8,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::NodeId;
-use proto::cluster::{self, AdminRequest, admin_request, peer_request, peer_response};
+use proto::cluster::{
+    self, AdminRequest, AdminResponse, admin_request, peer_request, peer_response,
+};
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 use tokio::time::Instant;
@@ -69,23 +71,36 @@ async fn renew_member(
     me: Identity,
     transport: &dyn Transport,
 ) -> Result<(), Failure> {
-    let Some(trust) = shared.trust() else { return Ok(()) };
-    if trust.renewal_due() {
-        let (asks, signs) = (trust.clone(), trust.clone());
-        let request = blocking(move || asks.signing_request()).await?;
-        let own = request.clone();
-        let issued = blocking(move || {
-            let authority = signs.authority(Root::Peer)?;
-            authority.map(|held| signs.sign(&held, &own, me.cluster, me.node)).transpose()
-        });
-        let certificate = match issued.await? {
-            Some(certificate) => certificate,
-            None => ask(shared, me, transport, &request).await?,
-        };
-        let directory = shared.directory.clone();
-        blocking(move || trust.renew(&directory.lock_keys()?, certificate)).await?;
-        tracing::info!("the certificate of this member was renewed");
+    if shared.trust().is_some_and(|trust| trust.renewal_due()) {
+        reissue(shared, me, transport).await?;
     }
+    Ok(())
+}
+
+/// Gets this member a new certificate from the issuing CA.
+pub(super) async fn reissue(
+    shared: &Shared,
+    me: Identity,
+    transport: &dyn Transport,
+) -> Result<(), Failure> {
+    let trust = shared.trust().ok_or_else(not_initialised)?;
+    let directory = shared.directory.clone();
+    let (own, at) = (trust.clone(), directory.clone());
+    let unsigned = blocking(move || {
+        // From reading the CA to saving, so that a rotation cannot come in between.
+        let keys = at.lock_keys()?;
+        let request = own.signing_request()?;
+        let Some(authority) = own.authority(Root::Peer)? else { return Ok(Some(request)) };
+        own.renew(&keys, own.sign(&authority, &request, me.cluster, me.node)?).map(|()| None)
+    });
+    if let Some(request) = unsigned.await? {
+        let step = admin_request::Step::Renew(request.into());
+        let issued =
+            |answer: AdminResponse| Some(answer.certificate.to_vec()).filter(|der| !der.is_empty());
+        let certificate = ask(shared, me, transport, step, issued).await?;
+        blocking(move || trust.renew(&directory.lock_keys()?, certificate)).await?;
+    }
+    tracing::info!("the certificate of this member was renewed");
     Ok(())
 }
 
@@ -100,13 +115,14 @@ async fn renew_server(shared: &Arc<Shared>) -> Result<(), Failure> {
     Ok(())
 }
 
-/// Asks members one after the other until one has issued the certificate.
-async fn ask(
+/// Asks gateways and witnesses one after the other until `usable` finds something in an answer.
+pub(super) async fn ask<T>(
     shared: &Shared,
     me: Identity,
     transport: &dyn Transport,
-    csr: &[u8],
-) -> Result<Vec<u8>, Failure> {
+    step: admin_request::Step,
+    usable: impl Fn(AdminResponse) -> Option<T>,
+) -> Result<T, Failure> {
     let state = shared.node()?.state();
     let mut why = "no other member is known".to_owned();
     for member in others(&state, me.node) {
@@ -114,7 +130,7 @@ async fn ask(
             continue;
         }
         let to = Callee { node: member.id, address: member.address.clone(), lane: Lane::Bulk };
-        let step = Some(admin_request::Step::Renew(csr.to_vec().into()));
+        let step = Some(step.clone());
         let request = cluster::PeerRequest {
             cluster_id: me.cluster.0.to_vec().into(),
             from: me.node.0,
@@ -123,10 +139,11 @@ async fn ask(
         };
         let answer = transport.call(&to, request, LIMIT).await;
         why = match answer.map(|answer| answer.message) {
-            Ok(Some(peer_response::Message::Admin(answer))) => match answer.refused {
-                None if !answer.certificate.is_empty() => return Ok(answer.certificate.to_vec()),
-                // An older one takes it for something that it does not know.
-                None => format!("{} does not issue certificates", member.name),
+            Ok(Some(peer_response::Message::Admin(answer))) => match &answer.refused {
+                None => match usable(answer) {
+                    Some(found) => return Ok(found),
+                    None => format!("{} gave an answer that cannot be used", member.name),
+                },
                 Some(refused) => format!("{}: {}", member.name, refused.message),
             },
             Ok(Some(peer_response::Message::Error(error))) => {

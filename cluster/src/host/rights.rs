@@ -169,10 +169,12 @@ impl Feeder {
         // The key is read from disk, where others would look for it in vain at every turn.
         if !self.known.has_begun
             && state.members.get(self.me).is_some_and(|member| member.role.may_vote())
-            && let Some(key) = self.shared.trust().and_then(|trust| trust.pulse_key())
+            && let Some(trust) = self.shared.trust()
+            // Held until the order is given, so that a rotation's newer key comes after it.
+            && let Some(held) = &*trust.heartbeat_key()
         {
             let (me, incarnation) = (self.me, Incarnation(begun));
-            self.leases.tell(Order::Begin { me, incarnation, key: Box::new(key) });
+            self.leases.tell(Order::Begin { me, incarnation, key: Box::new(held.key.clone()) });
             self.known.has_begun = true;
         }
         // One that an earlier run was asked for is over.

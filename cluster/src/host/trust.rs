@@ -3,31 +3,47 @@
 use std::path::Path;
 use std::sync::Arc;
 
-use bridge_model::replicated::{ClusterId, NodeId};
+use bridge_model::replicated::{ClusterId, MemberRole, NodeId};
 use bridge_model::right::PulseKey;
+use parking_lot::{Mutex, MutexGuard};
+use proto::cluster::{FurtherCa, JoinResponse};
 use proto::failure::{BadField, Failure};
 use proto::v1::ErrorReason;
 use rustls_pki_types::CertificateDer;
 use sha2::{Digest as _, Sha256};
 
 use super::StartError;
+use super::admission::not_initialised;
 use super::layout::KeysLock;
 use crate::node::Wall;
 use crate::security::expiry::Renewal;
-use crate::security::files::{FileError, KeyDirectory};
+use crate::security::files::{self, FileError, KeyDirectory};
 use crate::security::identity::{Certified, MemberIdentity};
 use crate::security::pki::{self, Authority, PkiError, PrivateKey, Root};
 use crate::security::reload::Material;
 use crate::transport::Transport;
 use crate::transport::client::GrpcTransport;
 
+/// The key of heartbeats and loop probes. Everyone that may hold a lease or be an arbiter has the key of
+/// the CA for members, from which it is derived, and nobody else does.
+#[derive(Clone, Debug)]
+pub struct HeartbeatKey {
+    /// Whose it is.
+    pub cluster: ClusterId,
+    /// Differs whenever `key` does.
+    pub id: [u8; 32],
+    /// Signs for the issuing CA; during a rotation it accepts the other one too.
+    pub key: PulseKey,
+}
+
 /// Keys and certificates.
 pub(super) struct Trust {
     files: KeyDirectory,
     material: Arc<Material>,
     own: Certified<MemberIdentity>,
-    peer_ca: CertificateDer<'static>,
-    client_ca: CertificateDer<'static>,
+    client_cas: Mutex<Vec<CertificateDer<'static>>>,
+    /// Read when it is first needed, and again by a rotation.
+    heartbeat_key: Mutex<Option<HeartbeatKey>>,
     renewal: Renewal,
     wall: Wall,
 }
@@ -53,16 +69,20 @@ impl Trust {
             .ok_or_else(|| unusable(&"the certificate of this member is empty"))?;
         let own = MemberIdentity::from_certificate(&certificate)
             .map_err(|error| unusable(&format!("the certificate of this member: {error}")))?;
-        let authority = |root| {
-            let found = files.load_authority_certificate(root).map_err(|error| unusable(&error))?;
-            found.ok_or_else(|| {
-                unusable(&format!("{} is missing", files.authority_path(root).display()))
-            })
-        };
-        let (peer_ca, client_ca) = (authority(Root::Peer)?, authority(Root::Client)?);
+        let client_cas = files::read_certificates(&files.authority_path(Root::Client));
+        let client_cas = Mutex::new(client_cas.map_err(|error| unusable(&error))?);
+        let heartbeat_key = Mutex::default();
         let holds_key = matches!(files.load_authority(Root::Peer), Ok(Some(_)));
         let renewal = if holds_key { Renewal::Itself } else { Renewal::ByOthers };
-        Ok(Some(Self { files, material, own, peer_ca, client_ca, renewal, wall: wall.clone() }))
+        Ok(Some(Self {
+            files,
+            material,
+            own,
+            client_cas,
+            heartbeat_key,
+            renewal,
+            wall: wall.clone(),
+        }))
     }
 
     /// Whose keys they are.
@@ -83,26 +103,61 @@ impl Trust {
         self.renewal
     }
 
-    /// The certificate of an authority.
-    pub(super) fn certificate(&self, root: Root) -> &CertificateDer<'static> {
+    /// The trusted CAs, the issuing one first.
+    pub(super) fn trusted(&self, root: Root) -> Vec<CertificateDer<'static>> {
         match root {
-            Root::Peer => &self.peer_ca,
-            Root::Client => &self.client_ca,
+            Root::Peer => self.material.authorities(),
+            Root::Client => self.client_cas.lock().clone(),
         }
+    }
+
+    /// The CAs that API clients should trust, as PEM: the cluster's, not those that the operator has added.
+    pub(super) fn client_bundle(&self) -> String {
+        let mut trusted = self.trusted(Root::Client);
+        let issuing = trusted.first().cloned();
+        trusted.retain(|ca| Some(ca) == issuing.as_ref() || Root::Client.has_generated(ca));
+        pki::bundle_pem(&trusted)
+    }
+
+    /// Takes the files into use that a rotation has written. `rekey` gets the heartbeat key, if there is one.
+    pub(super) fn reload(&self, rekey: impl FnOnce(&PulseKey)) -> Result<(), Failure> {
+        self.material.reload()?;
+        *self.client_cas.lock() = self.files.trusted(Root::Client)?;
+        let mut current = self.heartbeat_key.lock();
+        *current = self.read_heartbeat_key()?;
+        if let Some(current) = &*current {
+            rekey(&current.key);
+        }
+        Ok(())
     }
 
     /// An authority with its key; `None`: this host does not hold it.
     pub(super) fn authority(&self, root: Root) -> Result<Option<Authority>, Failure> {
-        self.files.load_authority(root).map_err(|error| of_files(&error))
+        Ok(self.files.load_authority(root)?)
     }
 
-    /// The key of the pulses: everyone that may guard or forward by a lease holds the authority of the
-    /// members, and nobody else. `None`: this host does not.
-    pub(super) fn pulse_key(&self) -> Option<PulseKey> {
-        let authority = self.authority(Root::Peer).ok().flatten()?;
-        let digest =
-            Sha256::new().chain_update(b"sluice pulse 1").chain_update(authority.key().pkcs8());
-        Some(PulseKey::new(digest.finalize().into()))
+    /// `None`: this host does not have it. No rotation changes it while the guard is held.
+    pub(super) fn heartbeat_key(&self) -> MutexGuard<'_, Option<HeartbeatKey>> {
+        let mut current = self.heartbeat_key.lock();
+        if current.is_none() {
+            *current = self.read_heartbeat_key().ok().flatten();
+        }
+        current
+    }
+
+    fn read_heartbeat_key(&self) -> Result<Option<HeartbeatKey>, FileError> {
+        let (mut id, mut keys) = (Sha256::new(), Vec::new());
+        for certificate in self.files.trusted(Root::Peer)? {
+            if let Some(ca) = self.files.authority_for(Root::Peer, &certificate)? {
+                id.update(&certificate);
+                let secret =
+                    Sha256::new().chain_update(b"sluice pulse 1").chain_update(ca.key().pkcs8());
+                keys.push(PulseKey::new(secret.finalize().into()));
+            }
+        }
+        let (cluster, id) = (self.own.identity.cluster, id.finalize().into());
+        let key = keys.into_iter().reduce(PulseKey::also_accepting);
+        Ok(key.map(|key| HeartbeatKey { cluster, id, key }))
     }
 
     /// The way to other members.
@@ -118,8 +173,8 @@ impl Trust {
 
     /// A signing request for the key that this member has.
     pub(super) fn signing_request(&self) -> Result<Vec<u8>, Failure> {
-        let key = self.files.member_key().map_err(|error| of_files(&error))?;
-        key.signing_request().map_err(|error| internal(&error))
+        let key = self.files.member_key()?;
+        Ok(key.signing_request()?)
     }
 
     /// Takes a renewed certificate into use: connections that are made from now on have it.
@@ -133,13 +188,21 @@ impl Trust {
             return Err(foreign("for somebody else, or for another key"));
         }
         // The host may have joined another cluster since it asked.
-        if !keys.files.member_key().map_err(|error| of_files(&error))?.matches(&certificate) {
+        if !keys.files.member_key()?.matches(&certificate) {
             return Err(foreign("for a key that this host no longer has"));
         }
-        let saved = keys.files.save_member(&certificate.into(), &self.peer_ca);
-        saved.map_err(|error| of_files(&error))?;
-        self.material.reload();
-        Ok(())
+        let trusted = keys.files.trusted(Root::Peer)?;
+        let issuer = trusted.iter().find(|ca| pki::names_issuer(&certificate, ca));
+        let issuer =
+            issuer.ok_or_else(|| foreign("from a CA that this host does not trust yet"))?;
+        // During a rotation, a member that is a phase behind must not move this one back.
+        let moved = self.material.certificate().zip(trusted.first());
+        if moved.is_some_and(|(own, issuing)| pki::names_issuer(&own, issuing) && issuer != issuing)
+        {
+            return Err(foreign("from another CA than the issuing one"));
+        }
+        keys.files.save_member(&certificate.into(), issuer)?;
+        self.material.reload()
     }
 
     /// A certificate for a member that asks for it.
@@ -152,7 +215,7 @@ impl Trust {
     ) -> Result<Vec<u8>, Failure> {
         let identity = MemberIdentity { cluster, node };
         let certificate = authority.issue_member(request, identity, (self.wall)());
-        certificate.map(|der| der.to_vec()).map_err(|error| of_request(&error))
+        certificate.map(|der| der.to_vec()).map_err(of_request)
     }
 }
 
@@ -166,71 +229,87 @@ pub(super) fn found(keys: &KeysLock, identity: MemberIdentity, wall: &Wall) -> R
     }
     let now = wall();
     let authority = |root| -> Result<Authority, Failure> {
-        if let Some(authority) = files.load_authority(root).map_err(|error| of_files(&error))? {
+        if let Some(authority) = files.load_authority(root)? {
             return Ok(authority);
         }
-        let authority =
-            Authority::generate(root, identity.cluster, now).map_err(|error| internal(&error))?;
-        files.save_authority(&authority).map_err(|error| of_files(&error))?;
+        let authority = Authority::generate(root, identity.cluster, now)?;
+        files.save_authority(&authority)?;
         Ok(authority)
     };
     let peers = authority(Root::Peer)?;
     authority(Root::Client)?;
-    let key = files.member_key().map_err(|error| of_files(&error))?;
-    let request = key.signing_request().map_err(|error| internal(&error))?;
-    let certificate =
-        peers.issue_member(&request, identity, now).map_err(|error| internal(&error))?;
-    files.save_member(&certificate, peers.certificate()).map_err(|error| of_files(&error))
+    let key = files.member_key()?;
+    let request = key.signing_request()?;
+    let certificate = peers.issue_member(&request, identity, now)?;
+    Ok(files.save_member(&certificate, peers.certificate())?)
 }
 
-/// What a host that joins was given.
-pub(super) struct Given {
-    pub(super) certificate: CertificateDer<'static>,
-    pub(super) peer_ca: CertificateDer<'static>,
-    pub(super) client_ca: CertificateDer<'static>,
-    /// PKCS #8, of both authorities; empty: this host cannot admit others.
-    pub(super) keys: (Vec<u8>, Vec<u8>),
+/// The CAs of one kind, as a host that joins gets them.
+pub(super) struct Handed {
+    /// The old one during a rotation: the log tells the host when to move on.
+    pub(super) established: FurtherCa,
+    pub(super) further: Vec<FurtherCa>,
+}
+
+impl Handed {
+    /// What a member of this `role` gets: whoever may vote may admit others, and gets the keys.
+    pub(super) fn to(role: MemberRole, keys: &KeysLock, root: Root) -> Result<Self, Failure> {
+        let mut further = keys.files.trusted(root)?;
+        let held = keys.files.established_authority(root)?.map(|ca| ca.certificate().clone());
+        let established = held.or_else(|| further.first().cloned()).ok_or_else(not_initialised)?;
+        further.retain(|ca| *ca != established && root.has_generated(ca));
+        let handed = |certificate: &CertificateDer<'_>| -> Result<FurtherCa, Failure> {
+            let held = keys.files.authority_for(root, certificate)?.filter(|_| role.may_vote());
+            let key = held.map_or_else(Vec::new, |held| held.key().pkcs8().to_vec());
+            Ok(FurtherCa { certificate: certificate.to_vec().into(), key: key.into() })
+        };
+        let further = further.iter().map(handed).collect::<Result<_, _>>()?;
+        Ok(Self { established: handed(&established)?, further })
+    }
+
+    fn keep(&self, files: &KeyDirectory, root: Root) -> Result<(), Failure> {
+        let mut trusted = Vec::new();
+        for ca in [&self.established].into_iter().chain(&self.further) {
+            let certificate = CertificateDer::from(ca.certificate.to_vec());
+            if !ca.key.is_empty() {
+                let key = PrivateKey::from_pkcs8(&ca.key)?;
+                let authority = Authority::from_parts(root, certificate.clone(), key)?;
+                if trusted.is_empty() {
+                    files.save_authority(&authority)?;
+                } else {
+                    files.save_next_key(&authority)?;
+                }
+            }
+            trusted.push(certificate);
+        }
+        Ok(files.save_trusted(root, &trusted)?)
+    }
 }
 
 /// Keeps what a host that joins was given, in a directory that is not in force yet.
-pub(super) fn keep(directory: &Path, given: &Given) -> Result<(), Failure> {
+pub(super) fn keep(directory: &Path, given: JoinResponse) -> Result<(), Failure> {
     let files = KeyDirectory::new(directory);
-    let parts = [
-        (Root::Peer, &given.peer_ca, &given.keys.0),
-        (Root::Client, &given.client_ca, &given.keys.1),
-    ];
-    for (root, certificate, key) in parts {
-        files.save_authority_certificate(root, certificate).map_err(|error| of_files(&error))?;
-        if key.is_empty() {
-            continue;
-        }
-        let authority = PrivateKey::from_pkcs8(key)
-            .and_then(|key| Authority::from_parts(root, certificate.clone(), key))
-            .map_err(|error| internal(&error))?;
-        files.save_authority(&authority).map_err(|error| of_files(&error))?;
-    }
-    let key = files.member_key().map_err(|error| of_files(&error))?;
-    if !key.matches(&given.certificate) {
-        let message = "the certificate that this host was given is for another key: join again";
+    let established = FurtherCa { certificate: given.peer_ca, key: given.peer_ca_key };
+    Handed { established, further: given.further_peer_cas }.keep(&files, Root::Peer)?;
+    let established = FurtherCa { certificate: given.client_ca, key: given.client_ca_key };
+    Handed { established, further: given.further_client_cas }.keep(&files, Root::Client)?;
+    let (certificate, trusted) = (given.certificate.to_vec(), files.trusted(Root::Peer)?);
+    let issuer = trusted.iter().find(|ca| pki::names_issuer(&certificate, ca));
+    let is_ours = files.member_key()?.matches(&certificate);
+    let Some(issuer) = issuer.filter(|_| is_ours) else {
+        let message =
+            "the certificate that this host was given fits neither its key nor its CAs: join again";
         return Err(Failure::new(ErrorReason::Internal, message));
-    }
-    files.save_member(&given.certificate, &given.peer_ca).map_err(|error| of_files(&error))?;
-    files.check_distinct().map_err(|error| of_files(&error))
+    };
+    files.save_member(&certificate.into(), issuer)?;
+    Ok(files.check_distinct()?)
 }
 
-fn of_files(error: &FileError) -> Failure {
-    Failure::new(ErrorReason::StorageFailed, error.to_string())
-}
-
-fn of_request(error: &PkiError) -> Failure {
+fn of_request(error: PkiError) -> Failure {
     match error {
         PkiError::RequestTooLong(_) | PkiError::BadRequest(_) => {
             BadField { field: "csr".to_owned(), description: error.to_string() }.into()
         }
-        _ => internal(error),
+        _ => error.into(),
     }
-}
-
-fn internal(error: &PkiError) -> Failure {
-    Failure::new(ErrorReason::Internal, format!("cannot make a certificate: {error}"))
 }

@@ -92,6 +92,8 @@ pub enum Order {
         /// The key.
         key: Box<PulseKey>,
     },
+    /// The key from now on, during a CA rotation. Leases are kept.
+    Rekey(Box<PulseKey>),
     /// Where the others are.
     Members(BTreeMap<NodeId, SocketAddr>),
     /// The timers that the site asks for.

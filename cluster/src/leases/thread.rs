@@ -252,6 +252,11 @@ impl Thread {
                 self.follow(now, Order::Lags(known.lags));
                 self.follow(now, Order::Readiness(known.readiness));
             }
+            Order::Rekey(new) => {
+                if let Some((_, key)) = &mut self.part {
+                    *key = *new;
+                }
+            }
             Order::Members(members) => {
                 self.tell(now, Event::Contacts(members.keys().copied().collect()));
                 self.known.members = members;

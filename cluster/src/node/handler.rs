@@ -305,7 +305,7 @@ impl PeerHandler {
                 let deadline = Instant::now() + shared.timing.patience + Duration::from_secs(1);
                 shared.hand_over((to != 0).then_some(NodeId(to)), deadline).await
             }
-            Some(admin_request::Step::Renew(_)) => {
+            Some(admin_request::Step::Renew(_) | admin_request::Step::NewCaKeys(_)) => {
                 return Err(error(Reason::Malformed, "the node does not answer this"));
             }
             None => return Err(error(Reason::Malformed, "no step is given")),

@@ -1,7 +1,7 @@
 //! What a member may say to another one. That it is a member is known by then; hosts are many and not as
 //! well guarded as gateways: one of them must not be able to lead the others, or to make members.
 
-use bridge_model::replicated::{Action, MemberRole, NodeId};
+use bridge_model::replicated::{Action, MemberRole, NodeId, RotationStep};
 use proto::cluster::peer_request::Message;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
@@ -61,6 +61,10 @@ fn may_propose(from: NodeId, role: Option<MemberRole>, action: &Action) -> bool 
         Action::Revert { expired, .. } => !expired,
         Action::Begin(id) => *id == from,
         Action::Amend(member) => member.id == from,
+        Action::Rotate(step) => match **step {
+            RotationStep::Done { member, .. } => member == from,
+            _ => role.is_some_and(MemberRole::may_vote),
+        },
         // The first command of a cluster comes from nowhere else.
         Action::Found { .. } => false,
         Action::Admit { .. }
@@ -77,7 +81,7 @@ fn may_propose(from: NodeId, role: Option<MemberRole>, action: &Action) -> bool 
 
 #[cfg(test)]
 mod tests {
-    use bridge_model::replicated::Change;
+    use bridge_model::replicated::{Change, RotationPhase};
     use bridge_model::types::Revision;
 
     use super::*;
@@ -85,6 +89,8 @@ mod tests {
     #[test]
     fn a_host_changes_the_site_and_speaks_for_itself_and_no_more() {
         let me = NodeId(7);
+        let phase = RotationPhase::Trust;
+        let done = |member| Action::Rotate(Box::new(RotationStep::Done { member, id: 1, phase }));
         let host = |action: &Action| may_propose(me, Some(MemberRole::Host), action);
         let gateway = |action: &Action| may_propose(me, Some(MemberRole::Gateway), action);
         for action in [
@@ -92,20 +98,24 @@ mod tests {
             Action::Confirm(Revision(3)),
             Action::Revert { revision: Revision(3), expired: false },
             Action::Begin(me),
+            done(me),
         ] {
             assert!(host(&action) && gateway(&action), "{action:?}");
         }
         for action in [
             Action::Expel(NodeId(1)),
+            Action::Rotate(Box::new(RotationStep::Finish)),
             Action::Revoke("t".to_owned()),
             Action::Restore(Box::default()),
         ] {
             assert!(!host(&action) && gateway(&action), "{action:?}");
             assert!(!may_propose(me, None, &action), "{action:?}");
         }
-        for action in
-            [Action::Begin(NodeId(8)), Action::Revert { revision: Revision(3), expired: true }]
-        {
+        for action in [
+            done(NodeId(8)),
+            Action::Begin(NodeId(8)),
+            Action::Revert { revision: Revision(3), expired: true },
+        ] {
             assert!(!host(&action) && !gateway(&action), "{action:?}");
         }
     }

@@ -291,16 +291,18 @@ async fn handshake(
         let of_tls = error.get_ref().and_then(|inner| inner.downcast_ref::<rustls::Error>());
         of_tls.map_or_else(|| error.to_string(), tls::explained)
     })?;
-    let certificate = stream.get_ref().1.peer_certificates().and_then(<[_]>::first);
+    let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
     let odd = |error| format!("its certificate is of the right authority but odd: {error}");
-    let origin = match (certificate, kind) {
+    let origin = match (chain.split_first(), kind) {
         (None, _) => Origin::Stranger(remote),
-        (Some(der), Kind::Peers) => {
-            Origin::Member(remote, MemberIdentity::from_certificate(der).map_err(odd)?)
-        }
-        (Some(der), Kind::Api) => {
-            Origin::Client(remote, ClientIdentity::from_certificate(der).map_err(odd)?)
-        }
+        (Some((der, rest)), Kind::Peers) => Origin::Member(
+            remote,
+            MemberIdentity::from_certificate(der).map_err(odd)?.with_chain(rest),
+        ),
+        (Some((der, rest)), Kind::Api) => Origin::Client(
+            remote,
+            ClientIdentity::from_certificate(der).map_err(odd)?.with_chain(rest),
+        ),
     };
     Ok(SecureStream { stream, origin })
 }

@@ -116,7 +116,9 @@ impl Authenticator {
             let end = super::written(certified.not_after);
             return Err(unknown(format!("the certificate of {} expired on {end}", identity.name)));
         }
-        let cluster = (self.state)().cluster;
+        let state = (self.state)();
+        certified.check_issuers(&state.authorities.retired)?;
+        let cluster = state.cluster;
         if identity.cluster != cluster {
             return Err(unknown(format!(
                 "the certificate of {} is for cluster {}, and this is cluster {cluster}",

@@ -145,7 +145,7 @@ fn warning(held: &InUse, host: &Name, renewal: Renewal, now: WallTime) -> Expiry
             "members cannot connect; see \"An expired CA\" in docs/ops/security.md".to_owned()
         }
         (Usage::PeerCa | Usage::ClientCa, _) => {
-            "replace the CAs; see docs/ops/security.md".to_owned()
+            "replace the CAs; see \"Rotate the CAs\" in docs/ops/security.md".to_owned()
         }
         (Usage::Operator, _) => {
             "replace it in the `tls` folder; the files are read again without a restart".to_owned()

@@ -4,11 +4,15 @@
 //! A key is written once, before its first certificate, and a renewal replaces only the certificate. So no
 //! crash can leave a pair that does not match. Callers serialise their writes.
 
+mod authorities;
+
 use std::fs::{self, DirBuilder, File, OpenOptions};
 use std::io::{self, Read as _, Write as _};
 use std::os::unix::fs::{DirBuilderExt as _, MetadataExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
+use proto::failure::Failure;
+use proto::v1::ErrorReason;
 use rustls_pki_types::CertificateDer;
 use zeroize::Zeroizing;
 
@@ -57,6 +61,12 @@ pub enum FileError {
     /// Both authorities are the same one.
     #[error("{0} and {1} are the same authority: who is trusted as a client would be a member")]
     SameAuthority(PathBuf, PathBuf),
+}
+
+impl From<FileError> for Failure {
+    fn from(error: FileError) -> Self {
+        Self::new(ErrorReason::StorageFailed, error.to_string())
+    }
 }
 
 impl FileError {
@@ -148,10 +158,10 @@ impl KeyDirectory {
         root: Root,
         certificate: &CertificateDer<'_>,
     ) -> Result<(), FileError> {
-        self.save_public(&self.authority_path(root), &pki::certificate_pem(certificate))
+        self.save_trusted(root, std::slice::from_ref(certificate))
     }
 
-    /// The certificate of an authority; `None`: there is no file.
+    /// The certificate of the issuing authority; `None`: there is no file.
     ///
     /// # Errors
     /// It cannot be used.
@@ -159,26 +169,7 @@ impl KeyDirectory {
         &self,
         root: Root,
     ) -> Result<Option<CertificateDer<'static>>, FileError> {
-        let path = self.authority_path(root);
-        if !path.exists() {
-            return Ok(None);
-        }
-        Ok(read_certificates(&path)?.into_iter().next())
-    }
-
-    /// An authority with its key; `None`: this host does not have it.
-    ///
-    /// # Errors
-    /// It cannot be used, or is that for others.
-    pub fn load_authority(&self, root: Root) -> Result<Option<Authority>, FileError> {
-        let path = self.authority_key_path(root);
-        let Some(certificate) = self.load_authority_certificate(root)? else { return Ok(None) };
-        if !path.exists() {
-            return Ok(None);
-        }
-        self.check_distinct()?;
-        let key = read_key(&path)?;
-        Authority::from_parts(root, certificate, key).map(Some).map_err(FileError::content(&path))
+        Ok(self.trusted(root)?.into_iter().next())
     }
 
     /// That the two authorities are two.
@@ -240,7 +231,9 @@ impl KeyDirectory {
         authority: &CertificateDer<'_>,
     ) -> Result<(), FileError> {
         let paths = self.member_paths();
-        self.save_authority_certificate(Root::Peer, authority)?;
+        if !paths.authorities.exists() {
+            self.save_authority_certificate(Root::Peer, authority)?;
+        }
         let chain = pki::certificate_pem(certificate) + &pki::certificate_pem(authority);
         self.save_public(&paths.certificate, &chain)
     }

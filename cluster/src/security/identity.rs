@@ -1,12 +1,17 @@
 //! What a certificate says about who holds it, and back. Anything odd is refused with a reason: a name
 //! that can be read in two ways is a name that somebody can choose.
 
+use std::collections::BTreeSet;
 use std::fmt;
+use std::net::IpAddr;
 
-use bridge_model::replicated::{ApiRole, ClusterId, NodeId, WallTime};
+use bridge_model::replicated::{ApiRole, CaId, ClusterId, NodeId, WallTime};
+use proto::failure::Failure;
+use proto::v1::ErrorReason;
 use sha2::{Digest as _, Sha256};
 use x509_parser::certificate::X509Certificate;
 use x509_parser::extensions::GeneralName;
+use x509_parser::x509::X509Name;
 
 /// The DNS name in the certificate of every member: what a host that does not know their numbers yet
 /// asks for.
@@ -46,6 +51,30 @@ pub struct Certified<T> {
     pub not_before: WallTime,
     /// Until when it is good.
     pub not_after: WallTime,
+    /// The CAs that its chain names as issuers.
+    pub issuers: Vec<CaId>,
+}
+
+impl<T> Certified<T> {
+    /// Adds the issuers of the certificates that came with it, so that no intermediate CA can hide the root.
+    #[must_use]
+    pub fn with_chain(mut self, chain: &[impl AsRef<[u8]>]) -> Self {
+        let links = chain.iter().map(AsRef::as_ref).filter(|link| issuer_id(link) != ca_id(link));
+        self.issuers.extend(links.map(issuer_id));
+        self
+    }
+
+    /// Checked with each request: a connection can outlive the CA that its handshake trusted.
+    ///
+    /// # Errors
+    /// It comes from one of the `retired` CAs.
+    pub fn check_issuers(&self, retired: &BTreeSet<CaId>) -> Result<(), Failure> {
+        if !self.issuers.iter().any(|issuer| retired.contains(issuer)) {
+            return Ok(());
+        }
+        let message = "the certificate is from a CA that was retired: connect again with a new one";
+        Err(Failure::new(ErrorReason::Unauthenticated, message))
+    }
 }
 
 /// Why a certificate names nobody.
@@ -190,6 +219,36 @@ pub fn key_digest(der: &[u8]) -> Result<[u8; 32], BadIdentity> {
     Ok(Sha256::digest(parsed_any(der)?.public_key().raw).into())
 }
 
+/// The identity of the CA with this certificate; all zero if it is no certificate.
+pub fn ca_id(der: &[u8]) -> CaId {
+    parsed_any(der).map_or(CaId([0; 32]), |certificate| name_id(certificate.subject()))
+}
+
+/// The identity of the CA that a certificate names as its issuer; all zero if it is no certificate.
+pub fn issuer_id(der: &[u8]) -> CaId {
+    parsed_any(der).map_or(CaId([0; 32]), |certificate| name_id(certificate.issuer()))
+}
+
+fn name_id(name: &X509Name<'_>) -> CaId {
+    CaId(Sha256::digest(name.as_raw()).into())
+}
+
+/// The DNS names and IP addresses in the certificate of a server.
+pub fn server_names(der: &[u8]) -> Vec<String> {
+    let Ok(certificate) = parsed_any(der) else { return Vec::new() };
+    let Ok(Some(names)) = certificate.subject_alternative_name() else { return Vec::new() };
+    let text = |name: &GeneralName<'_>| match *name {
+        GeneralName::DNSName(name) => Some(name.to_owned()),
+        GeneralName::IPAddress(bytes) => {
+            let v4 = <[u8; 4]>::try_from(bytes).map(IpAddr::from);
+            let address = v4.or_else(|_| <[u8; 16]>::try_from(bytes).map(IpAddr::from));
+            address.ok().map(|address| address.to_string())
+        }
+        _ => None,
+    };
+    names.value.general_names.iter().filter_map(text).collect()
+}
+
 /// The names in a certificate: one URI, and DNS names.
 struct Names<'a> {
     uri: &'a str,
@@ -247,6 +306,7 @@ fn certified<T>(
         key: Sha256::digest(certificate.public_key().raw).into(),
         not_before: wall(validity.not_before.timestamp())?,
         not_after: wall(validity.not_after.timestamp())?,
+        issuers: vec![name_id(certificate.issuer())],
     })
 }
 

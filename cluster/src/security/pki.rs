@@ -12,7 +12,9 @@ use std::time::Duration;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use bridge_model::replicated::{ClusterId, WallTime};
+use bridge_model::replicated::{ClusterId, Replacement, Rotation, WallTime};
+use proto::failure::Failure;
+use proto::v1::ErrorReason;
 use rand::RngCore as _;
 use rcgen::{
     BasicConstraints, CertificateParams, CertificateSigningRequestParams, DistinguishedName,
@@ -48,6 +50,17 @@ pub enum Root {
 }
 
 impl Root {
+    /// Both of them.
+    pub const BOTH: [Self; 2] = [Self::Peer, Self::Client];
+
+    /// What a rotation does to this CA.
+    pub const fn replacement(self, rotation: &Rotation) -> &Replacement {
+        match self {
+            Self::Peer => &rotation.peer,
+            Self::Client => &rotation.client,
+        }
+    }
+
     /// How the names of the CAs that we generate begin.
     fn title(self) -> String {
         format!("Sluice {self} authority")
@@ -101,6 +114,12 @@ pub enum PkiError {
     Identity(#[from] BadIdentity),
     #[error("cannot make the certificate: {0}")]
     Generate(#[from] rcgen::Error),
+}
+
+impl From<PkiError> for Failure {
+    fn from(error: PkiError) -> Self {
+        Self::new(ErrorReason::Internal, format!("cannot make a certificate: {error}"))
+    }
 }
 
 /// A private key, PKCS #8. It is wiped when dropped, and never shown.
@@ -206,7 +225,10 @@ impl Authority {
     pub fn generate(root: Root, cluster: ClusterId, now: WallTime) -> Result<Self, PkiError> {
         let key = PrivateKey::generate()?;
         let mut params = CertificateParams::default();
+        // A name is how certificates and rotations refer to a CA, so each one has its own.
+        let tag = super::hexadecimal(&rand::random::<[u8; 4]>());
         params.distinguished_name = named(&format!("{} of {cluster}", root.title()));
+        params.distinguished_name.push(DnType::OrganizationalUnitName, tag);
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.serial_number = Some(serial());
@@ -380,6 +402,11 @@ pub fn fingerprint(certificate: &[u8]) -> [u8; 32] {
 /// A certificate as PEM.
 pub fn certificate_pem(certificate: &[u8]) -> String {
     pem_text("CERTIFICATE", certificate)
+}
+
+/// Several certificates as PEM.
+pub fn bundle_pem(certificates: &[CertificateDer<'_>]) -> String {
+    certificates.iter().map(|certificate| certificate_pem(certificate)).collect()
 }
 
 /// The certificates in a PEM text; at least one.

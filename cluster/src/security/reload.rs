@@ -7,9 +7,12 @@ use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use parking_lot::Mutex;
+use proto::failure::Failure;
+use proto::v1::ErrorReason;
 use rustls::client::WebPkiServerVerifier;
 use rustls::crypto::CryptoProvider;
 use rustls::server::WebPkiClientVerifier;
@@ -90,6 +93,7 @@ pub struct Material {
     paths: Paths,
     provider: Arc<CryptoProvider>,
     state: Mutex<State>,
+    generation: AtomicU64,
 }
 
 impl Material {
@@ -103,7 +107,12 @@ impl Material {
         let stamps = stamps(&paths);
         let current = Arc::new(read(&paths, &provider)?);
         let state = State { looked: Instant::now(), stamps, current, trouble: None };
-        Ok(Arc::new(Self { paths, provider, state: Mutex::new(state) }))
+        Ok(Arc::new(Self {
+            paths,
+            provider,
+            state: Mutex::new(state),
+            generation: AtomicU64::new(0),
+        }))
     }
 
     /// Where the files are.
@@ -132,9 +141,20 @@ impl Material {
         self.current().authorities.clone()
     }
 
-    /// Takes changed files into use at once, for whoever has just written them.
-    pub fn reload(&self) {
-        self.look(&mut self.state.lock());
+    /// How often other files were taken into use. It touches no file.
+    pub fn generation(&self) -> u64 {
+        self.generation.load(Ordering::Relaxed)
+    }
+
+    /// Reads the files at once, for whoever has just written them.
+    ///
+    /// # Errors
+    /// They cannot be used; the old ones stay in use.
+    pub fn reload(&self) -> Result<(), Failure> {
+        let mut state = self.state.lock();
+        self.look(&mut state);
+        let trouble = state.trouble.clone();
+        trouble.map_or(Ok(()), |why| Err(Failure::new(ErrorReason::StorageFailed, why)))
     }
 
     /// What is in use now.
@@ -158,6 +178,7 @@ impl Material {
                 tracing::info!(certificate = %self.paths.certificate.display(), "keys and certificates were read again");
                 state.current = Arc::new(loaded);
                 state.trouble = None;
+                self.generation.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => {
                 let trouble = error.to_string();

@@ -49,6 +49,8 @@ const TABLE: &[(&str, ApiRole)] = &[
     ("/sluice.v1.GatewayCluster/Restore", Admin),
     ("/sluice.v1.GatewayCluster/HashState", Viewer),
     ("/sluice.v1.GatewayCluster/IssueCertificate", Admin),
+    ("/sluice.v1.GatewayCredentials/GetCredentials", Viewer),
+    ("/sluice.v1.GatewayCredentials/RotateCa", Admin),
     ("/grpc.health.v1.Health/Check", Viewer),
     ("/grpc.health.v1.Health/Watch", Viewer),
     ("/grpc.reflection.v1.ServerReflection/ServerReflectionInfo", Viewer),

@@ -52,7 +52,7 @@ pub enum WrongServer {
     OtherCluster(ClusterId),
     /// It does not know the cluster that made the token.
     #[error(
-        "none of its certificates is that of the authority in the token: it belongs to another cluster, or somebody is in between"
+        "none of its certificates is that of the authority in the token: it belongs to another cluster, or somebody is in between; or the CAs were rotated, and a new token is needed"
     )]
     OtherAuthority,
 }

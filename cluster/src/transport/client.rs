@@ -81,7 +81,8 @@ pub(crate) fn reason(status: &tonic::Status) -> String {
 pub struct GrpcTransport {
     material: Arc<Material>,
     cluster: ClusterId,
-    channels: Mutex<HashMap<Callee, Channel>>,
+    /// Each with the generation of `material` that it was made in.
+    channels: Mutex<HashMap<Callee, (Channel, u64)>>,
 }
 
 impl GrpcTransport {
@@ -92,7 +93,9 @@ impl GrpcTransport {
 
     fn channel(&self, to: &Callee) -> Result<Channel, CallError> {
         let mut channels = self.channels.lock();
-        if let Some(channel) = channels.get(to) {
+        // A connection must not outlive the certificate or the CAs of its handshake.
+        let generation = self.material.generation();
+        if let Some((channel, _)) = channels.get(to).filter(|(_, made)| *made == generation) {
             return Ok(channel.clone());
         }
         let unreachable = |why| CallError::Unreachable { callee: to.clone(), why };
@@ -103,7 +106,7 @@ impl GrpcTransport {
         if channels.len() >= CHANNEL_LIMIT {
             channels.clear();
         }
-        channels.insert(to.clone(), channel.clone());
+        channels.insert(to.clone(), (channel.clone(), generation));
         Ok(channel)
     }
 }

@@ -14,6 +14,9 @@ use std::time::Duration;
 
 use bridge_model::replicated::NodeId;
 use proto::cluster::{PeerRequest, PeerResponse};
+use proto::failure::Failure;
+
+use crate::security::identity::{Certified, MemberIdentity};
 
 /// The largest log entry. It holds any site that is within the limits of a site.
 pub const ENTRY_BYTES: usize = 64 << 20;
@@ -83,6 +86,15 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
 /// Answers messages. The transport has checked that the sender's certificate names `from`.
 #[tonic::async_trait]
 pub trait Handler: fmt::Debug + Send + Sync + 'static {
+    /// Whether the holder of this certificate may send this message. Asked before [`Self::handle`].
+    async fn authorise(
+        &self,
+        _sender: &Certified<MemberIdentity>,
+        _request: &PeerRequest,
+    ) -> Result<(), Failure> {
+        Ok(())
+    }
+
     /// Answers one message.
     async fn handle(&self, request: PeerRequest) -> PeerResponse;
 }

@@ -104,6 +104,7 @@ impl Peer for PeerService {
             let message = Some(peer_response::Message::Error(error));
             return Ok(Response::new(PeerResponse { message }));
         }
+        self.handler.authorise(&certified, &request).await?;
         Ok(Response::new(self.handler.handle(request).await))
     }
 }

@@ -82,6 +82,9 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     if let Some(why) = &observed.unserved {
         add(Reason::ApiUnserved, HOST, why.clone());
     }
+    if let Some(progress) = &view.rotation {
+        add(Reason::CaRotation, HOST, progress.to_string());
+    }
     if let Some((revision, left)) = &view.trial {
         let message =
             format!("revision {revision} is undone in {} s unless confirmed", left.as_secs());
@@ -114,7 +117,7 @@ fn ago(age: Duration) -> String {
 #[cfg(test)]
 mod tests {
     use ::cluster::security::expiry::Usage;
-    use bridge_model::replicated::Waiting;
+    use bridge_model::replicated::{RotationPhase, RotationProgress, Waiting};
     use bridge_model::topology::VlanSet;
     use bridge_model::types::Revision;
 
@@ -141,6 +144,7 @@ mod tests {
             pulse_gap_max: None,
             leaderless: Some(minute),
             trouble: None,
+            rotation: Some(RotationProgress { phase: RotationPhase::Reissue, waiting: Vec::new() }),
             silent: vec!["gw-b".parse().unwrap()],
             refusals: vec![::cluster::api::MemberRefusal {
                 member: "gw-c".parse().unwrap(),
@@ -178,6 +182,7 @@ mod tests {
             ("MEMBER_SILENT", "members/gw-b"),
             ("MEMBER_REFUSES", "members/gw-c"),
             ("API_UNSERVED", "host"),
+            ("CA_ROTATION", "host"),
             ("ON_TRIAL", "host"),
         ];
         let expected = expected.map(|(reason, object)| (reason, object.to_owned()));

@@ -6,7 +6,8 @@ use bridge_model::replicated::{
 use bridge_model::types::Revision;
 
 use super::{
-    Read, author, change, member, ms, newer, octets, readable, required, site, term, token,
+    Read, author, change, member, ms, newer, octets, readable, required, rotation, site, term,
+    token,
 };
 use crate::cluster;
 use crate::cluster::command::Action as Wire;
@@ -67,6 +68,7 @@ impl From<&Action> for Wire {
             Action::Drain { member, forced } => {
                 Self::Drain(cluster::Drain { id: member.0, forced: *forced })
             }
+            Action::Rotate(step) => Self::Rotate((&**step).into()),
             Action::Undrain(id) => Self::Undrain(cluster::Undrain { id: id.0 }),
             Action::Drill { member, gateway } => Self::Drill(cluster::Drill {
                 id: member.0,
@@ -142,6 +144,7 @@ fn action(path: &str, version: u32, wire: &Wire) -> Read<Action> {
             Action::Restore(Box::new(site(&path, required(&path, wire.site.as_ref())?)?))
         }
         Wire::Drain(wire) => Action::Drain { member: NodeId(wire.id), forced: wire.forced },
+        Wire::Rotate(wire) => Action::Rotate(Box::new(rotation::step(&at("rotate"), wire)?)),
         Wire::Undrain(wire) => Action::Undrain(NodeId(wire.id)),
         Wire::Drill(wire) => Action::Drill {
             member: NodeId(wire.id),

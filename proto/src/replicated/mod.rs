@@ -15,6 +15,7 @@ mod members;
 mod record;
 mod refusal;
 mod rights;
+mod rotation;
 mod state;
 
 use prost::Message as _;

@@ -43,6 +43,7 @@ impl From<&Refusal> for Failure {
             Refusal::NoSuchMember(id) => failure(ErrorReason::ResourceNotFound).with("member", id),
             Refusal::MemberExists(name) => failure(ErrorReason::MemberExists).with("member", name),
             Refusal::LastVoter(name) => failure(ErrorReason::LastVoter).with("member", name),
+            Refusal::Rotation(_) => failure(ErrorReason::RotationRefused),
             Refusal::Token(_) => failure(ErrorReason::TokenInvalid),
             Refusal::TokenExists(name) => failure(ErrorReason::ResourceExists).with("token", name),
             Refusal::NoSuchToken(name) => {

@@ -11,6 +11,7 @@ use bridge_model::topology::{ObjectRef, Topology};
 use bridge_model::types::Revision;
 
 use super::command::request_id;
+use super::rotation::{authorities, authorities_to_wire};
 use super::{Read, each, member, ms, octets, readable, record, required, rights, token};
 use crate::cluster;
 use crate::failure::BadField;
@@ -71,6 +72,7 @@ impl From<&Replicated> for cluster::State {
             rights: state.rights.as_deref().map(Into::into),
             drained: state.drained.iter().map(drained_to_wire).collect(),
             drill: state.drill.as_ref().map(drill_to_wire),
+            authorities: authorities_to_wire(&state.authorities),
             drill_index: state.drill.as_ref().map_or(0, |drill| drill.index),
         }
     }
@@ -157,6 +159,7 @@ pub fn state(path: &str, message: &cluster::State) -> Read<Replicated> {
             Some(wire) => Some(Arc::new(rights(&at("rights"), wire)?)),
         },
         drained: message.drained.iter().map(drained).collect(),
+        authorities: Arc::new(authorities(&at("authorities"), message.authorities.as_ref())?),
         drill: match &message.drill {
             None => None,
             Some(wire) => Some(drill(&at("drill"), wire, message.drill_index)?),

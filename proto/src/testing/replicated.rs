@@ -4,10 +4,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{
-    Action, Answer, ApiRole, Author, Cause, Change, Changed, ClusterId, Command, Drain, Drill,
-    Edit, Etag, Guards, History, LogVersion, Member, MemberRole, Members, NodeId, ObjectChange,
-    Outcome, Presence, Purpose, Record, Remembered, Replicated, RequestId, Requests, Stamp, Token,
-    TokenDigest, Tokens, Trial, WallTime,
+    Action, Answer, ApiRole, Author, Authorities, CaId, Cause, Change, Changed, ClusterId, Command,
+    Drain, Drill, Edit, Etag, Guards, History, LogVersion, Member, MemberRole, Members, NodeId,
+    ObjectChange, Outcome, Presence, Purpose, Record, Remembered, Replacement, Replicated,
+    RequestId, Requests, Rotation, RotationPhase, RotationStep, Stamp, Token, TokenDigest, Tokens,
+    Trial, WallTime,
 };
 use bridge_model::right::{Epoch, GuardSet, Incarnation, Line, Rights, Table, Term};
 use bridge_model::types::{Revision, VlanId};
@@ -145,6 +146,51 @@ fn log_version() -> impl Strategy<Value = LogVersion> {
     (1..=LogVersion::NEWEST.get()).prop_map(LogVersion::from_wire)
 }
 
+fn replacement() -> impl Strategy<Value = Replacement> {
+    any::<([u8; 32], [u8; 32], Vec<u8>)>().prop_map(|(old, new, certificate)| Replacement {
+        old: CaId(old),
+        new: CaId(new),
+        certificate,
+    })
+}
+
+fn phase() -> impl Strategy<Value = RotationPhase> {
+    select(vec![RotationPhase::Trust, RotationPhase::Reissue, RotationPhase::Retire])
+}
+
+fn rotation_step() -> BoxedStrategy<RotationStep> {
+    prop_oneof![
+        (replacement(), replacement())
+            .prop_map(|(peer, client)| RotationStep::Start { peer, client }),
+        (id(), any::<u64>(), phase()).prop_map(|(member, id, phase)| RotationStep::Done {
+            member,
+            id,
+            phase
+        }),
+        Just(RotationStep::Finish),
+        Just(RotationStep::Abort),
+    ]
+    .boxed()
+}
+
+fn authorities() -> BoxedStrategy<Authorities> {
+    let rotation = (any::<u64>(), phase(), replacement(), replacement(), vec(id(), 0..3)).prop_map(
+        |(id, phase, peer, client, done)| Rotation {
+            id,
+            phase,
+            peer,
+            client,
+            done: done.into_iter().collect(),
+        },
+    );
+    (option::of(rotation), vec(any::<[u8; 32]>().prop_map(CaId), 0..3))
+        .prop_map(|(rotation, retired)| Authorities {
+            rotation,
+            retired: retired.into_iter().collect(),
+        })
+        .boxed()
+}
+
 fn action() -> BoxedStrategy<Action> {
     let cluster = any::<[u8; 16]>().prop_map(ClusterId);
     prop_oneof![
@@ -165,6 +211,7 @@ fn action() -> BoxedStrategy<Action> {
         1 => topology().prop_map(|topology| Action::Restore(Box::new(topology))),
         1 => term().prop_map(|term| Action::Grant(Box::new(term))),
         1 => (id(), any::<bool>()).prop_map(|(member, forced)| Action::Drain { member, forced }),
+        1 => rotation_step().prop_map(|step| Action::Rotate(Box::new(step))),
         1 => id().prop_map(Action::Undrain),
         1 => (id(), option::of(name()))
             .prop_map(|(member, gateway)| Action::Drill { member, gateway }),
@@ -241,11 +288,11 @@ pub(crate) fn state() -> BoxedStrategy<Replicated> {
         (time(), text(), any::<bool>()).prop_map(|(since, by, forced)| Drain { since, by, forced });
     let drill = (id(), option::of(name()), any::<u64>())
         .prop_map(|(member, gateway, index)| Drill { member, gateway, index });
-    let aside = (btree_map(id(), drain, 0..3), option::of(drill));
+    let aside = (btree_map(id(), drain, 0..3), option::of(drill), authorities());
     let rest = (trial, confirmed, option::of(rights()), aside, log_version());
     (cluster, site, time(), vec(remembered(), 0..3), rest)
         .prop_map(|((cluster, members, expelled, tokens), site, clock, requests, rest)| {
-            let (trial, confirmed, rights, (drained, drill), log_version) = rest;
+            let (trial, confirmed, rights, (drained, drill, authorities), log_version) = rest;
             let (topology, created, changed, history, forgotten) = site;
             let stamp = Stamp { created, changed };
             let stamps = topology.objects().map(|object| (object, stamp)).collect();
@@ -264,6 +311,7 @@ pub(crate) fn state() -> BoxedStrategy<Replicated> {
                 rights: rights.map(Arc::new),
                 drained,
                 drill,
+                authorities: Arc::new(authorities),
                 log_version,
             }
         })

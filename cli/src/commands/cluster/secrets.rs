@@ -97,7 +97,8 @@ pub(super) async fn certificate<W: Write>(
     };
     let mut service = client.cluster();
     let answer = client.call("issue a certificate", service.issue_certificate(request)).await?;
-    let is_of_another = std::fs::read_to_string(ca).is_ok_and(|there| there != answer.ca);
+    let is_of_another =
+        std::fs::read_to_string(ca).is_ok_and(|there| !share_a_certificate(&there, &answer.ca));
     if is_of_another && !given.replace {
         return Err(Failure::Exists { path: ca.clone() });
     }
@@ -113,4 +114,10 @@ pub(super) async fn certificate<W: Write>(
     let value = serde_json::json!({ "certificate": names[0], "key": names[1], "ca": names[2] });
     out.report(&Report { value: &value, names, text })?;
     Ok(Exit::Ok)
+}
+
+/// Whether two CA files are of the same cluster: during a rotation one of them has a second CA.
+fn share_a_certificate(there: &str, new: &str) -> bool {
+    let mut certificates = new.split_inclusive("-----END CERTIFICATE-----").map(str::trim);
+    certificates.any(|certificate| !certificate.is_empty() && there.contains(certificate))
 }

@@ -219,6 +219,9 @@ impl View<'_> {
             let (name, by) = (&member.name, &drain.by);
             format!("{name} was drained by {by}: it forwards nothing until `sluice undrain {name}`")
         }));
+        notes.extend(
+            self.state.rotation_progress().map(|progress| format!("CA rotation: {progress}")),
+        );
         if let Some(note) = self.left_out(members) {
             notes.push(note);
         }

@@ -60,6 +60,7 @@ audited! {
     v1::DrainHostRequest, |it| named("members", &it.name);
     v1::UndrainHostRequest, |it| named("members", &it.name);
     v1::DrillFailoverRequest, |it| it.target.as_ref().and_then(drilled);
+    v1::RotateCaRequest, |it| [format!("caRotation/{}", it.step().as_str_name())];
     v1::RestoreResponse, |_it| ["site".to_owned()];
     // The revision that was confirmed.
     u64, |it| [format!("revisions/{it}")];
@@ -75,6 +76,7 @@ audited! {
     v1::JoinClusterRequest;
     v1::RemoveMemberResponse;
     v1::RevokeTokenResponse;
+    v1::RotateCaResponse;
     v1::SnapshotRequest;
     v1::UndrainHostResponse;
     ReceiverStream<Result<v1::SnapshotChunk, tonic::Status>>;

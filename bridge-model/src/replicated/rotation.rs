@@ -1,0 +1,232 @@
+//! Replaces both CAs of a running cluster in three phases.
+//!
+//! ```text
+//!   Start -> Trust --all done--> Reissue --all done, Finish--> Retire --all done--> no rotation
+//!              `-- Abort --> no rotation
+//! ```
+//!
+//! A phase ends only when every member has confirmed it, so members are at most one phase apart, and in
+//! adjacent phases each accepts what the other presents. The log holds the certificates, never the keys.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use super::{NodeId, Purpose, Replicated};
+use crate::types::Name;
+
+/// The most members that a message names.
+const NAMED: usize = 10;
+
+/// Identifies a CA: SHA-256 of its subject name, which its certificates carry as their issuer.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+pub struct CaId(pub [u8; 32]);
+
+/// The replacement of one CA.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Replacement {
+    /// The CA that goes.
+    pub old: CaId,
+    /// The CA that comes.
+    pub new: CaId,
+    /// The certificate of `new`, DER.
+    pub certificate: Vec<u8>,
+}
+
+/// What members do in a phase of a rotation.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum RotationPhase {
+    /// Accept certificates and heartbeats of both CAs, and go on presenting the old ones.
+    Trust,
+    /// Present the new ones to members, and issue from the new CAs. API servers keep their old certificate,
+    /// because only the operator knows when all clients trust the new CA.
+    Reissue,
+    /// Move the API servers too, and forget the old CAs.
+    Retire,
+}
+
+/// A rotation in progress.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Rotation {
+    /// The log index that started it.
+    pub id: u64,
+    /// The current phase.
+    pub phase: RotationPhase,
+    /// The CA for members.
+    pub peer: Replacement,
+    /// The CA for API clients and servers.
+    pub client: Replacement,
+    /// Members that have completed the phase.
+    pub done: BTreeSet<NodeId>,
+}
+
+/// What the cluster has agreed about its CAs. Empty until the first rotation.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Authorities {
+    /// The rotation in progress.
+    pub rotation: Option<Rotation>,
+    /// CAs that nobody may trust any more.
+    pub retired: BTreeSet<CaId>,
+}
+
+/// A command of a rotation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum RotationStep {
+    /// Introduces new CAs.
+    Start {
+        /// The CA for members.
+        peer: Replacement,
+        /// The CA for API clients and servers.
+        client: Replacement,
+    },
+    /// A member has a phase on disk and in use. Ignored if that phase is over.
+    Done {
+        /// Who.
+        member: NodeId,
+        /// Which rotation.
+        id: u64,
+        /// Which phase.
+        phase: RotationPhase,
+    },
+    /// Retires the old CAs.
+    Finish,
+    /// Retires the new CAs, before anything is issued from them.
+    Abort,
+}
+
+/// How far a rotation is. Its text says what comes next.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RotationProgress {
+    /// The current phase.
+    pub phase: RotationPhase,
+    /// Members that have not completed it.
+    pub waiting: Vec<Name>,
+}
+
+/// Why a step of a rotation is not possible now.
+#[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum RotationRefusal {
+    /// There is nothing to finish or abort.
+    #[error("no CA rotation is in progress: `sluice cluster rotate-ca start` begins one")]
+    NotStarted,
+    /// One rotation at a time.
+    #[error("a CA rotation is in progress: {0}")]
+    InProgress(RotationProgress),
+    /// Some member would be locked out.
+    #[error("the old CAs are still needed: {0}")]
+    TooEarly(RotationProgress),
+    /// Some member may use the new CAs already.
+    #[error("the new CAs are in use, so the rotation can only be completed: {0}")]
+    TooLate(RotationProgress),
+}
+
+impl fmt::Display for RotationProgress {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        if self.waiting.is_empty() {
+            return f.write_str(
+                "all members use the new CAs; update your API clients, then run `sluice cluster rotate-ca finish`",
+            );
+        }
+        let named: Vec<_> = self.waiting.iter().take(NAMED).map(Name::as_str).collect();
+        write!(f, "waiting for {}", named.join(", "))?;
+        if self.waiting.len() > NAMED {
+            write!(f, " and {} more", self.waiting.len() - NAMED)?;
+        }
+        let task = match self.phase {
+            RotationPhase::Trust => "trust the new CAs",
+            RotationPhase::Reissue => "get a certificate from the new CA",
+            RotationPhase::Retire => "drop the old CAs",
+        };
+        write!(f, " to {task}; start or remove members that are down")
+    }
+}
+
+impl Replicated {
+    /// How far the rotation is; `None` if there is none.
+    pub fn rotation_progress(&self) -> Option<RotationProgress> {
+        let rotation = self.authorities.rotation.as_ref()?;
+        let waiting = self.members.iter().filter(|member| !rotation.done.contains(&member.id));
+        let waiting = waiting.map(|member| member.name.clone()).collect();
+        Some(RotationProgress { phase: rotation.phase, waiting })
+    }
+
+    pub(super) fn rotate(
+        &mut self,
+        index: u64,
+        step: &RotationStep,
+    ) -> Result<(), RotationRefusal> {
+        let progress = self.rotation_progress();
+        let Authorities { rotation, retired } = Arc::make_mut(&mut self.authorities);
+        match (step, rotation.as_mut().zip(progress)) {
+            (RotationStep::Start { peer, client }, None) => {
+                let (phase, done) = (RotationPhase::Trust, BTreeSet::new());
+                let (peer, client) = (peer.clone(), client.clone());
+                *rotation = Some(Rotation { id: index, phase, peer, client, done });
+            }
+            (RotationStep::Start { peer, .. }, Some((current, progress))) => {
+                // The same one again is a retry after a lost answer.
+                if current.peer != *peer {
+                    return Err(RotationRefusal::InProgress(progress));
+                }
+            }
+            (RotationStep::Done { member, id, phase }, Some((current, _))) => {
+                if current.id == *id && current.phase == *phase {
+                    current.done.insert(*member);
+                }
+            }
+            (RotationStep::Done { .. }, None) => {}
+            (RotationStep::Finish | RotationStep::Abort, None) => {
+                return Err(RotationRefusal::NotStarted);
+            }
+            (RotationStep::Finish, Some((current, progress))) => match current.phase {
+                RotationPhase::Reissue if progress.waiting.is_empty() => {
+                    retired.extend([current.peer.old, current.client.old]);
+                    current.enter(RotationPhase::Retire);
+                }
+                RotationPhase::Trust | RotationPhase::Reissue => {
+                    return Err(RotationRefusal::TooEarly(progress));
+                }
+                RotationPhase::Retire => {}
+            },
+            (RotationStep::Abort, Some((current, progress))) => {
+                if current.phase != RotationPhase::Trust {
+                    return Err(RotationRefusal::TooLate(progress));
+                }
+                retired.extend([current.peer.new, current.client.new]);
+                *rotation = None;
+            }
+        }
+        self.advance_rotation();
+        Ok(())
+    }
+
+    /// Ends a phase that no member is left to complete.
+    pub(super) fn advance_rotation(&mut self) {
+        if self.rotation_progress().is_none_or(|progress| !progress.waiting.is_empty()) {
+            return;
+        }
+        let rotation = &mut Arc::make_mut(&mut self.authorities).rotation;
+        match rotation {
+            Some(current) if current.phase == RotationPhase::Trust => {
+                current.enter(RotationPhase::Reissue);
+                // They pin the old CA, which members stop presenting now.
+                let joins = self.tokens.iter().filter(|it| matches!(it.purpose, Purpose::Join(_)));
+                for digest in joins.map(|token| token.digest).collect::<Vec<_>>() {
+                    self.tokens.use_up(digest);
+                }
+            }
+            Some(Rotation { phase: RotationPhase::Retire, .. }) => *rotation = None,
+            _ => {}
+        }
+    }
+}
+
+impl Rotation {
+    fn enter(&mut self, phase: RotationPhase) {
+        self.phase = phase;
+        self.done.clear();
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,46 @@
+//! The service `GatewayCredentials`.
+
+use std::sync::Arc;
+
+use proto::v1;
+use proto::v1::gateway_credentials_server::GatewayCredentials;
+use tonic::{Request, Response, Status};
+
+use super::Backend;
+use super::caller::{self, Door};
+use crate::security::audit::Audit;
+
+const GET: &str = "/sluice.v1.GatewayCredentials/GetCredentials";
+const ROTATE: &str = "/sluice.v1.GatewayCredentials/RotateCa";
+
+/// Shows certificates and rotates the CAs.
+#[derive(Debug)]
+pub(super) struct CredentialsService {
+    door: Door,
+}
+
+impl CredentialsService {
+    pub(super) fn new(backend: Arc<dyn Backend>, audit: Option<Audit>) -> Self {
+        Self { door: Door { backend, audit } }
+    }
+}
+
+#[tonic::async_trait]
+impl GatewayCredentials for CredentialsService {
+    async fn get_credentials(
+        &self,
+        request: Request<v1::GetCredentialsRequest>,
+    ) -> Result<Response<v1::GetCredentialsResponse>, Status> {
+        caller::may_read(request.extensions(), GET)?;
+        Ok(Response::new(self.door.backend.credentials()))
+    }
+
+    async fn rotate_ca(
+        &self,
+        request: Request<v1::RotateCaRequest>,
+    ) -> Result<Response<v1::RotateCaResponse>, Status> {
+        let (_, extensions, request) = request.into_parts();
+        let work = async |author| self.door.backend.rotate_ca(author, request.step()).await;
+        self.door.perform(&extensions, ROTATE, ("", &request), work).await.map(Response::new)
+    }
+}

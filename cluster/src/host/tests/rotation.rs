@@ -1,0 +1,317 @@
+//! CA rotations among real members.
+
+use std::collections::BTreeSet;
+
+use bridge_model::handover;
+use bridge_model::replicated::{NodeId, RotationPhase};
+use bridge_model::right::PulseKey;
+use proto::cluster::{self, admin_request, peer_request};
+use proto::v1::ErrorReason;
+use proto::v1::gateway_credentials_client::GatewayCredentialsClient;
+use proto::v1::rotate_ca_request::Step;
+
+use super::clients::{Remote, certificate, rest_of, watch, with_certificate};
+use super::keys::{files, member};
+use super::*;
+use crate::host::trust::Trust;
+use crate::security::files::KeyDirectory;
+use crate::security::identity::{MemberIdentity, ca_id, issuer_id};
+use crate::security::pki::{self, Authority, Root};
+use crate::transport::{CallError, Callee, Lane, Transport};
+
+async fn rotate(host: &Host, step: Step) -> Result<v1::RotateCaResponse, Failure> {
+    host.it().rotate_ca(author(), step).await
+}
+
+/// Waits until the rotation is in `phase` and only these members have not completed it.
+async fn reaches(host: &Host, phase: RotationPhase, waiting: &[&str]) {
+    let waiting: Vec<_> = waiting.iter().map(|label| name(label)).collect();
+    until(&format!("{phase:?}, waiting for {waiting:?}"), || {
+        let progress = host.it().state().rotation_progress();
+        progress.is_some_and(|progress| progress.phase == phase && progress.waiting == waiting)
+    })
+    .await;
+}
+
+async fn finish(host: &Host) {
+    reaches(host, RotationPhase::Reissue, &[]).await;
+    rotate(host, Step::Finish).await.unwrap();
+    until("the end of the rotation", || host.it().state().rotation_progress().is_none()).await;
+}
+
+fn file_names(host: &Host) -> BTreeSet<std::ffi::OsString> {
+    std::fs::read_dir(files(host).path()).unwrap().map(|file| file.unwrap().file_name()).collect()
+}
+
+fn trusted(host: &Host) -> Vec<rustls_pki_types::CertificateDer<'static>> {
+    Root::BOTH.iter().flat_map(|root| files(host).trusted(*root).unwrap()).collect()
+}
+
+fn heartbeat_key(host: &Host) -> PulseKey {
+    host.it().pulse_key(None).unwrap().key
+}
+
+fn accepts(receiver: &PulseKey, sender: &PulseKey) -> bool {
+    handover::open(&handover::seal(&[], sender), receiver).is_some()
+}
+
+async fn restart(host: &mut Host) {
+    host.it().stop().await;
+    host.restart().await;
+}
+
+/// Sends `message` to `to` under the number `from`.
+async fn call(
+    transport: &dyn Transport,
+    from: NodeId,
+    to: &Host,
+    message: peer_request::Message,
+) -> Result<cluster::PeerResponse, CallError> {
+    let (node, address) = (to.it().status().node, to.options.listen.unwrap().to_string());
+    let request = cluster::PeerRequest {
+        cluster_id: to.it().state().cluster.0.to_vec().into(),
+        from: from.0,
+        to: node.0,
+        message: Some(message),
+    };
+    transport.call(&Callee { node, address, lane: Lane::Bulk }, request, PATIENCE).await
+}
+
+/// The transport of a copy of the files of `host`, which no rotation reaches.
+fn copy_of(host: &Host, into: &Path) -> Arc<dyn Transport> {
+    for file in file_names(host) {
+        std::fs::copy(files(host).path().join(&file), into.join(file)).unwrap();
+    }
+    Trust::load(into, &host.options.wall).unwrap().unwrap().transport()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_rotation_replaces_both_cas_while_writes_go_on() {
+    let hosts = three().await;
+    let (a, b) = (&hosts["gw-a"], &hosts["gw-b"]);
+    let node = member(a, v1::MemberRole::Host, "node-d").await;
+    let all: Vec<_> = hosts.values().chain([&node]).collect();
+    let names: Vec<_> = all.iter().map(|host| file_names(host)).collect();
+    let (old, old_key) = (trusted(a), heartbeat_key(a));
+
+    let rotation = async {
+        rotate(b, Step::Start).await.unwrap();
+        finish(b).await;
+    };
+    let writes = async {
+        for count in 0.. {
+            add(all[count % all.len()].it(), &format!("b{count}")).await.unwrap();
+            tokio::time::sleep(Duration::from_millis(20)).await;
+        }
+    };
+    tokio::select! { () = rotation => {} () = writes => {} }
+
+    let new = trusted(a);
+    assert!(new.len() == 2 && new.iter().all(|ca| !old.contains(ca)));
+    for (host, names) in all.iter().zip(names) {
+        let own = files(host).load_member_certificate().unwrap().unwrap();
+        assert_eq!(trusted(host), new);
+        assert_eq!(issuer_id(&own), ca_id(&new[0]));
+        assert_eq!(file_names(host), names, "the same files as before, and no key for role host");
+        add(host.it(), &format!("at-{}", host.options.name)).await.unwrap();
+    }
+    for host in hosts.values() {
+        assert!(accepts(&heartbeat_key(host), &heartbeat_key(a)));
+        assert!(!accepts(&heartbeat_key(host), &old_key));
+    }
+    member(b, v1::MemberRole::Witness, "later").await.settled().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_is_down_holds_each_phase_and_is_heard_when_it_returns() {
+    let mut hosts = three().await;
+    let mut c = hosts.remove("gw-c").unwrap();
+    let (a, b) = (&hosts["gw-a"], &hosts["gw-b"]);
+    // The first rotation raises the log version, for which everybody has to answer.
+    rotate(a, Step::Start).await.unwrap();
+    finish(a).await;
+    let before = heartbeat_key(&c);
+    c.it().stop().await;
+
+    rotate(a, Step::Start).await.unwrap();
+    reaches(a, RotationPhase::Trust, &["gw-c"]).await;
+    let trusting = heartbeat_key(b);
+    assert!(accepts(&before, &trusting) && accepts(&trusting, &before));
+    for step in [Step::Start, Step::Finish] {
+        let refused = rotate(b, step).await.unwrap_err();
+        assert_eq!(refused.reason, ErrorReason::RotationRefused, "{refused}");
+        assert!(refused.message.contains("waiting for gw-c"), "{refused}");
+    }
+
+    c.restart().await;
+    reaches(a, RotationPhase::Reissue, &[]).await;
+    let moved = heartbeat_key(&c);
+    assert!(accepts(&moved, &trusting) && accepts(&trusting, &moved) && !accepts(&before, &moved));
+    c.it().stop().await;
+    rotate(a, Step::Finish).await.unwrap();
+    reaches(a, RotationPhase::Retire, &["gw-c"]).await;
+    assert!(accepts(&moved, &heartbeat_key(b)) && accepts(&heartbeat_key(b), &moved));
+
+    c.restart().await;
+    until("the end of the rotation", || a.it().state().rotation_progress().is_none()).await;
+    assert_eq!(trusted(&c), trusted(a));
+    // The thread that sends heartbeats has the same key whether it was restarted or told.
+    let hears_all = |host: &Host| {
+        let seen = host.it().leases().unwrap().overview();
+        seen.view.values().filter(|peer| peer.is_alive).count() == 3
+    };
+    until("heartbeats among all", || hears_all(a) && hears_all(b) && hears_all(&c)).await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn clients_that_update_in_between_are_never_locked_out_and_the_others_are_at_the_end() {
+    let a = founder().await;
+    let remote = Remote::of(&a).await;
+    let is_served = async |issued: &v1::IssueCertificateResponse| {
+        let mut client = GatewayCredentialsClient::new(remote.channel(with_certificate(issued)));
+        client.get_credentials(v1::GetCredentialsRequest {}).await.is_ok()
+    };
+    let old = certificate(&a).await;
+    let request = tonic::Request::new(v1::WatchRequest::default());
+    let events = watch(remote.channel(with_certificate(&old)), request).await;
+
+    rotate(&a, Step::Start).await.unwrap();
+    reaches(&a, RotationPhase::Reissue, &[]).await;
+    let new = certificate(&a).await;
+    assert_eq!(new.ca, a.it().credentials().ca);
+    assert!(is_served(&old).await && is_served(&new).await);
+
+    finish(&a).await;
+    assert!(is_served(&new).await);
+    assert!(!is_served(&v1::IssueCertificateResponse { ca: new.ca.clone(), ..old.clone() }).await);
+    assert!(!is_served(&v1::IssueCertificateResponse { ca: old.ca, ..new }).await);
+    let (_, failure) = rest_of(events).await;
+    assert!(failure.message.contains("CA that was retired"), "{failure}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_host_joins_during_a_rotation_with_a_new_token_only() {
+    let a = founder().await;
+    let stale = a.token(v1::MemberRole::Gateway).await.unwrap();
+    rotate(&a, Step::Start).await.unwrap();
+    reaches(&a, RotationPhase::Reissue, &[]).await;
+    let b = Host::new("gw-b").await;
+    b.settled().await;
+
+    let refused = b.join(&stale).await.unwrap_err();
+    assert!(refused.message.contains("rotated"), "{refused}");
+    b.join(&a.token(v1::MemberRole::Gateway).await.unwrap()).await.unwrap();
+    assert_eq!(trusted(&b).len(), 4);
+
+    finish(&b).await;
+    assert_eq!((trusted(&b), file_names(&b)), (trusted(&a), file_names(&a)));
+    member(&b, v1::MemberRole::Host, "node-c").await.settled().await;
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_member_that_was_removed_and_missed_the_rotation_can_join_again() {
+    let a = founder().await;
+    let mut b = member(&a, v1::MemberRole::Host, "node-b").await;
+    b.settled().await;
+    b.it().stop().await;
+    let names = file_names(&a);
+    let refused = rotate(&a, Step::Start).await.unwrap_err();
+    assert_eq!(refused.reason, ErrorReason::UpgradeRequired, "it might run 0.1.0: {refused}");
+    assert_eq!(file_names(&a), names);
+    a.it().remove(author(), &name("node-b")).await.unwrap();
+    rotate(&a, Step::Start).await.unwrap();
+    finish(&a).await;
+
+    b.restart().await;
+    until("the state in its store", || b.it().state().members.iter().count() == 2).await;
+    b.join(&a.token(v1::MemberRole::Host).await.unwrap()).await.unwrap();
+
+    add(b.it(), "back").await.unwrap();
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn an_aborted_rotation_leaves_nothing_behind_even_after_a_replay() {
+    let mut a = founder().await;
+    rotate(&a, Step::Start).await.unwrap();
+    finish(&a).await;
+    let b = member(&a, v1::MemberRole::Host, "node-b").await;
+    b.it().stop().await;
+    let before = (trusted(&a), file_names(&a));
+    rotate(&a, Step::Start).await.unwrap();
+    reaches(&a, RotationPhase::Trust, &["node-b"]).await;
+
+    rotate(&a, Step::Abort).await.unwrap();
+    until("the files as they were", || (trusted(&a), file_names(&a)) == before).await;
+    restart(&mut a).await;
+    add(a.it(), "later").await.unwrap();
+
+    assert_eq!((trusted(&a), file_names(&a)), before);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn new_keys_go_to_listed_voters_only_and_an_old_certificate_ends_on_an_open_connection() {
+    let a = founder().await;
+    let b = member(&a, v1::MemberRole::Host, "node-b").await;
+    b.settled().await;
+    let (copy, unlisted) = (tempfile::tempdir().unwrap(), tempfile::tempdir().unwrap());
+    let (as_host, host) = (copy_of(&b, copy.path()), b.it().status().node);
+    let gossip = || peer_request::Message::Gossip(cluster::GossipRequest::default());
+    call(&*as_host, host, &a, gossip()).await.unwrap();
+    let old_ca = files(&a).load_authority(Root::Peer).unwrap().unwrap();
+    rotate(&a, Step::Start).await.unwrap();
+    reaches(&a, RotationPhase::Reissue, &[]).await;
+
+    // A number that the log has not reached, which the listener takes for a member admitted since.
+    let identity = MemberIdentity { cluster: a.it().state().cluster, node: NodeId(1 << 40) };
+    copy_of(&b, unlisted.path());
+    let keys = KeyDirectory::new(unlisted.path());
+    let request = keys.member_key().unwrap().signing_request().unwrap();
+    let own = old_ca.issue_member(&request, identity, a.clock.now()).unwrap();
+    keys.save_member(&own, old_ca.certificate()).unwrap();
+    let as_unlisted = Trust::load(unlisted.path(), &a.options.wall).unwrap().unwrap().transport();
+    let as_listed = b.it().shared.trust().unwrap().transport();
+    for (transport, from) in [(as_listed, host), (as_unlisted, identity.node)] {
+        let step = Some(admin_request::Step::NewCaKeys(cluster::Blank {}));
+        let ask = peer_request::Message::Admin(cluster::AdminRequest { step });
+        let refused = call(&*transport, from, &a, ask).await.unwrap_err();
+        assert!(refused.to_string().contains("gateways and witnesses only"), "{refused}");
+    }
+
+    call(&*as_host, host, &a, gossip()).await.unwrap();
+    finish(&a).await;
+    let refused = call(&*as_host, host, &a, gossip()).await.unwrap_err();
+    assert!(refused.to_string().contains("CA that was retired"), "{refused}");
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_crash_between_the_renames_of_the_last_phase_is_resumed_and_the_operators_ca_stays() {
+    let mut a = founder().await;
+    let theirs = Authority::generate(Root::Peer, a.it().state().cluster, a.clock.now()).unwrap();
+    let ours = files(&a).trusted(Root::Client).unwrap().remove(0);
+    files(&a).save_trusted(Root::Client, &[ours, theirs.certificate().clone()]).unwrap();
+    drop(Remote::of(&a).await);
+    let names = file_names(&a);
+    rotate(&a, Step::Start).await.unwrap();
+    reaches(&a, RotationPhase::Reissue, &[]).await;
+    let saved = tempfile::tempdir().unwrap();
+    copy_of(&a, saved.path());
+    finish(&a).await;
+    a.it().stop().await;
+
+    // The lists of CAs are replaced; keys and the server's certificate are not yet.
+    for file in std::fs::read_dir(saved.path()).unwrap().map(|file| file.unwrap().file_name()) {
+        if !file.to_string_lossy().ends_with("-ca.pem") {
+            std::fs::copy(saved.path().join(&file), files(&a).path().join(&file)).unwrap();
+        }
+    }
+    a.restart().await;
+
+    let [new, kept] = files(&a).trusted(Root::Client).unwrap().try_into().unwrap();
+    assert_eq!(kept, *theirs.certificate());
+    until("the server's certificate from the new CA", || {
+        let pem = std::fs::read(files(&a).server_paths().certificate).unwrap();
+        pki::names_issuer(&pki::certificates_from_pem(&pem).unwrap()[0], &new)
+    })
+    .await;
+    assert_eq!(file_names(&a), names);
+}
