@@ -47,6 +47,10 @@ pub(super) async fn drain(
     let dark = dark_without(backend, &state, &member);
     let action = Action::Drain { member: member.id, forced: request.force };
     let index = backend.propose(action, author, None).await?.index;
+    // The host's copy of the state, which the answer is made of, follows that of its node.
+    let mut states = backend.follow();
+    let is_shown = states.wait_for(|state| state.drained.contains_key(&member.id));
+    drop(tokio::time::timeout(READY, is_shown).await);
     let name = &member.name;
     let drain = || backend.state().drained.get(&member.id).map(to_wire);
     if !is_guarded(&state) {
