@@ -124,8 +124,9 @@ fn when_the_guards_go_nobody_stops_for_it_and_still_no_two_hosts_forward_one_vla
 
 /// `SLUICE_RIGHT_SEED=7 SLUICE_RIGHT_FAULT=IsolateForwarder` shows who forwarded when.
 #[test]
+#[ignore = "a tool: SLUICE_RIGHT_SEED=7 cargo test -p bridge-model --test right a_seed -- --ignored --nocapture"]
 fn a_seed_that_is_asked_for_is_shown() {
-    let Ok(seed) = std::env::var("SLUICE_RIGHT_SEED") else { return };
+    let seed = std::env::var("SLUICE_RIGHT_SEED").expect("SLUICE_RIGHT_SEED names the seed");
     let name = std::env::var("SLUICE_RIGHT_FAULT").unwrap_or_default();
     let chosen = |fault: &Fault| name.is_empty() || format!("{fault:?}") == name;
     for fault in Fault::ALL.into_iter().filter(chosen) {
