@@ -29,6 +29,7 @@ _ANSWERED = (0, 12)  # exit codes of a complete result, without and with warning
 # Changes that need log version 2.
 _FEATURES = {
     "slower fail-over timers": {"failover": {"heartbeatInterval": "100ms", "multiplier": 10}},
+    "a description": {"bridges": [{"name": "described", "description": "made after the upgrade"}]},
 }
 
 
