@@ -53,7 +53,7 @@ impl StateService {
             return Err(not_found(&format!("port {}", entry.port)));
         }
         let mac = Some(v1::StaticMac::from(&entry));
-        let edits = vec![Edit::Put(Object::StaticMac(entry), Presence::Any)];
+        let edits = vec![Edit::Put(topology.annotate(Object::StaticMac(entry)), Presence::Any)];
         let asked = (request.request_id.as_str(), digest(&wire.encode_to_vec()));
         let made = self.config.edit(author, edits, asked, request.validate_only).await?;
         Ok(v1::AddMacResponse { mac, revision: made.0 })

@@ -46,3 +46,26 @@ fn changing_them_disturbs_no_forwarding_and_they_outlast_a_restart() {
     assert_eq!(stored.description, text);
     gateway.stop();
 }
+
+#[test]
+fn adding_a_static_mac_again_keeps_its_description() {
+    enter_new_namespaces();
+    let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
+    let (gateway, client) = Gateway::usual();
+    let mac = "52:54:00:00:00:07";
+    let document =
+        format!("staticMacs: [{{bridge: web, mac: '{mac}', port: a1, description: printer}}]");
+    let applied = client.apply(v1::ApplyRequest { document, ..Default::default() }).unwrap();
+    client.wait_programmed(applied.revision);
+
+    let (bridge, port) = ("web".to_owned(), "t1".to_owned());
+    let moved =
+        v1::StaticMac { bridge, mac: mac.to_owned(), port, vid: Some(10), ..Default::default() };
+    let request = v1::AddMacRequest { mac: Some(moved), ..Default::default() };
+    client.state(|mut c| async move { c.add_mac(request).await }).unwrap();
+
+    let request = v1::GetResourceRequest { name: format!("staticMacs/web/{mac}") };
+    let stored = client.config(|mut c| async move { c.get_resource(request).await }).unwrap();
+    assert_eq!(stored.description, "printer");
+    gateway.stop();
+}
