@@ -210,8 +210,9 @@ fn completion_knows_every_command_in_every_shell() {
 
 #[test]
 fn bash_accepts_the_completion_script() {
-    let script = run(&["completion", "bash"]).stdout;
-    let output = std::process::Command::new("bash").args(["-n", "-c", &script]).output().unwrap();
+    let script = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&script, run(&["completion", "bash"]).stdout).unwrap();
+    let output = std::process::Command::new("bash").arg("-n").arg(script.path()).output().unwrap();
 
     assert!(output.status.success(), "{}", String::from_utf8_lossy(&output.stderr));
 }
