@@ -95,6 +95,8 @@ fn files(folder: &Path, found: &mut Vec<PathBuf>) {
 fn world() -> Pair {
     let topology = site::parse("site.yaml", SITE).unwrap();
     let mut pair = Pair::of(topology, generate::view(), Isa::detect());
+    // Each frame arrives by every port in turn, and the oracle has no flap damping.
+    pair.bench.learner.set_max_moves(u32::MAX);
     for next_hop in ["192.0.2.2", "10.1.0.9", "2001:db8::2"] {
         pair.resolve(next_hop, Some(MacAddr::from_u64(0x0800_0000_0001)));
     }
