@@ -34,4 +34,7 @@ resource:
     neighborSuppression: true
     mssClamp: false
 referrers:
+- vlanLinks/gw/10
 - accessPorts/p1
+- tunnels/far
+- staticMacs/web/52:54:00:00:00:01

@@ -40,4 +40,8 @@ resource:
       - "192.0.2.254"
       - "192.0.2.253"
 referrers:
+- lags/bond0
+- trunks/trunk0
+- trunks/trunk1
 - accessPorts/p1
+- tunnelZones/underlay
