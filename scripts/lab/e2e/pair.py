@@ -135,6 +135,10 @@ class Pair:
         if not first.wait_voters(*GATEWAYS, WITNESS, seconds=60):
             raise LabError(f"the gateways and the witness do not vote: {first.cluster()}")
         first.apply(site(self.fabric, self.physical()))
+        # Leases begin once all members have been heard for a while. Until then nobody would take over.
+        if not wait_until(lambda: all("the right to forward has changed" in gateway.log(1000) for gateway in (first, second)),
+                          60, 0.1):
+            raise LabError("the gateways get no leases")
         self.settle()
 
     def leader(self):
