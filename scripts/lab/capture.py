@@ -2,6 +2,7 @@
 
 import dataclasses
 import functools
+import select
 import socket
 import struct
 import threading
@@ -19,6 +20,7 @@ _PACKET_IGNORE_OUTGOING = 23
 _PACKET_OUTGOING = 4
 _VLAN_VALID = 1 << 4
 _VLAN_TPID_VALID = 1 << 6
+_AT_ONCE = 4096  # frames in one look: a storm has no end
 _PROBES = mac_bytes(PROBES)
 
 
@@ -39,8 +41,10 @@ class Recorder:
     """An append-only list of captured frames that can be waited on, without the probes that gateways send all the
     time. The file has these, too."""
 
-    def __init__(self, name, pcap=None):
+    def __init__(self, name, pcap=None, catch_up=lambda: None):
+        """`catch_up` adds what has arrived and is not recorded yet, so that a look never misses a frame that was there."""
         self.name = name
+        self._catch_up = catch_up
         self._seen = []
         self._changed = threading.Condition()
         self._pcap = PcapWriter(pcap) if pcap else None
@@ -55,11 +59,13 @@ class Recorder:
 
     def mark(self):
         """A place in the capture to look from later."""
+        self._catch_up()
         with self._changed:
             return len(self._seen)
 
     def since(self, mark=0, direction=None):
         """The frames captured after a mark."""
+        self._catch_up()
         with self._changed:
             return [seen.frame for seen in self._seen[mark:]
                     if direction in (None, seen.direction)]
@@ -99,7 +105,8 @@ class Port:
 
     def __init__(self, namespace, device, pcap=None, both_directions=False):
         self.device = device
-        self.recorder = Recorder(device, pcap)
+        self.recorder = Recorder(device, pcap, self._drain)
+        self._draining = threading.Lock()
         with inside(namespace):
             # Protocol 0: nothing is received before the socket is bound to its device.
             self._socket = socket.socket(socket.AF_PACKET, socket.SOCK_RAW, 0)
@@ -122,15 +129,29 @@ class Port:
         self._socket.send(bytes(raw))
 
     def _receive(self):
-        while not self._closing:
-            try:
-                data, ancillary, _, address = self._socket.recvmsg(65536, 128)
-            except TimeoutError:
-                continue
-            except OSError:
-                return  # the device or the socket is gone
-            direction = "out" if address[2] == _PACKET_OUTGOING else "in"
-            self.recorder.add(direction, _with_tag(data, ancillary))
+        while not self._closing and self._is_readable(0.2) is not None:
+            self._drain()
+
+    def _is_readable(self, seconds):
+        """None once the socket is closed."""
+        waiting = select.poll()
+        try:
+            waiting.register(self._socket, select.POLLIN)
+        except ValueError:
+            return None
+        return bool(waiting.poll(seconds * 1000))
+
+    def _drain(self):
+        with self._draining:
+            for _ in range(_AT_ONCE):
+                if self._closing or not self._is_readable(0):
+                    return
+                try:
+                    data, ancillary, _, address = self._socket.recvmsg(65536, 128)
+                except OSError:
+                    return  # its device went down, which is said once
+                direction = "out" if address[2] == _PACKET_OUTGOING else "in"
+                self.recorder.add(direction, _with_tag(data, ancillary))
 
     def close(self):
         self._closing = True

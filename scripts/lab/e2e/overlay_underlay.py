@@ -66,14 +66,15 @@ def _moved_neighbour(report, net):
     space, old = net.legs["k-4"].namespace, device_mac(net.legs["k-4"].namespace, "up0")
     new = "52:54:00:00:aa:04"
     run_command("ip", "-n", space, "link", "set", "up0", "address", new)
-    mark = net.fabric.recorder("gw-a").mark()
     net.lab.execute(space, "arping", "-U", "-c", 2, "-I", "up0", net.legs["k-4"].v4, check=False)
     report.check("a peer that announces another hardware address is reached there at once",
                  wait_until(lambda: vm1.reaches(vm5), PATIENCE))
-    sent = [frame.destination for frame in net.fabric.recorder("gw-a").since(mark, "in")
-            if frame.envelope()]
-    report.check("and nothing goes to the old one any more", sent and sent[-1] == new
-                 and old not in sent[-2:], sent)
+    recorder = net.fabric.recorder("gw-a")
+    mark = recorder.mark()
+    vm1.ping(vm5)
+    recorder.wait(lambda frame: frame.envelope(), mark=mark, direction="in")
+    sent = [frame.destination for frame in recorder.since(mark, "in") if frame.envelope()]
+    report.check("and nothing goes to the old one any more", set(sent) == {new}, (old, sent))
     again = "52:54:00:00:aa:05"
     run_command("ip", "-n", space, "link", "set", "up0", "address", again)
     report.check("a peer that changes it in silence is found again by probing, within a minute",

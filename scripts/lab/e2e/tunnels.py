@@ -138,7 +138,7 @@ class TunnelRig(Rig):
             wait_until(lambda: self.gateway.accounting()["received"] >= self._sent, PATIENCE)
         after, drops, consumed = self._counts()
         wait_until(lambda: sum(port.recorder.mark() for port in self.ports.values())
-                   >= after["sent"], PATIENCE)
+                   >= after["sent"], 1)
         copies = {wire: [frame.raw for frame in port.recorder.since(marks[wire])]
                   for wire, port in self.ports.items() if wire != "up0"}
         copies["up0"] = sorted(filter(None, map(read, self.ports["up0"].recorder.since(
