@@ -52,7 +52,7 @@ def run(report):
         whole(report, pair.streams)
         if FAULTS:
             _underlay(report, pair)
-        aftermath.run(report, pair)
+        aftermath.run(report, pair, is_soak=bool(FAULTS))
         _told(report, pair)
 
 
@@ -156,7 +156,8 @@ def planned(report, pair):
     def cause():
         undo = pair.drain(name)
         seen["vlans"] = {member["name"]: member.get("forwardedVlans") for member in rest.cluster()["members"]}
-        seen["forwards"] = pair.forwarder()
+        # The sniffer's records lag behind the wire.
+        seen["forwards"] = other if wait_until(lambda: pair.forwarder() == other, _PATIENCE) else name
         seen["led"] = wait_until(lambda: pair.leader() not in (None, name), 20, 0.1)
         seen["reasons"] = host.wait_reason("DRAINED") and rest.wait_reason("SINGLE_FAILURE")
         return undo
