@@ -27,9 +27,9 @@ impl Keeper {
             return takeovers;
         }
         for (gateway, open) in &leases.open {
-            let linked = topology.linked_vids(gateway).intersection(open);
+            let linked = topology.linked_vids(gateway);
             let gates = leases.rights.gates_of(gateway);
-            let gates = gates.map(|(id, gate, vids)| (id, gate, vids.intersection(&linked)));
+            let gates = gates.map(|(id, gate, vids)| (id, gate, vids.intersection(open)));
             let mut before =
                 leases.rights.previous().into_iter().flat_map(|term| term.segments.keys());
             let segment_before = before.position(|name| name == gateway);
@@ -46,6 +46,11 @@ impl Keeper {
                 let newest = successions.iter().rfind(|(key, (one, _))| is_its(key, one));
                 let Some((_, (succession, since))) = newest else { continue };
                 self.state.lock().successions.retain(|key, (one, _)| !is_its(key, one));
+                // Only now: a gate without links must not leave its record to one of the next epoch.
+                let vids = vids.intersection(&linked);
+                if vids.is_empty() {
+                    continue;
+                }
                 let Some(from) = names.get(&succession.from).cloned() else { continue };
                 let gap = duration(now.saturating_sub(*since), self.ticks_per_second);
                 let gateway = gateway.clone();
