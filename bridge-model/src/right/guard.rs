@@ -20,6 +20,11 @@ impl DeadTimer {
     fn restart(&mut self, now: Duration, interval: Duration) {
         *self = Self { interval, expires: self.expires.max(now + interval) };
     }
+
+    /// As if it had been started with `interval`, if that is longer.
+    fn prolonged(self, interval: Duration) -> Self {
+        Self { interval, expires: self.expires + interval.saturating_sub(self.interval) }
+    }
 }
 
 /// What one member knows as a guard.
@@ -99,12 +104,19 @@ impl Guard {
         self.condemned.retain(|verdict| verdict.epoch >= first);
         self.version = self.version.wrapping_add(1);
         let running = std::mem::take(&mut self.dead_timers);
+        // A silence that began in the previous term counts on, or each new term would prolong an outage.
+        let inherited = |member: NodeId, run: Incarnation| {
+            let old = before.filter(|old| self.remembers && old.admits(member, run))?;
+            Some(running.get(&Verdict { member, epoch: old.epoch })?.prolonged(interval))
+        };
         for term in before.into_iter().chain([rights.term()]) {
-            for member in term.members.keys().copied() {
+            for (&member, &run) in &term.members {
                 let verdict = Verdict { member, epoch: term.epoch };
-                let promised = running.get(&verdict).map_or(now, |timer| timer.expires);
-                let expires = promised.max(now + interval);
-                self.dead_timers.insert(verdict, DeadTimer { interval, expires });
+                let timer = inherited(member, run).unwrap_or_else(|| {
+                    let promised = running.get(&verdict).map_or(now, |timer| timer.expires);
+                    DeadTimer { interval, expires: promised.max(now + interval) }
+                });
+                self.dead_timers.insert(verdict, timer);
             }
         }
         self.rights = Some(rights);

@@ -73,6 +73,14 @@ struct Announcing {
     end: Duration,
 }
 
+/// Since when an epoch has been settled with so many other members running it.
+#[derive(Clone, Copy, Debug)]
+struct Settled {
+    epoch: Epoch,
+    running: usize,
+    since: Duration,
+}
+
 /// A member's machine. Time is its own monotonic clock.
 #[derive(Debug)]
 pub struct Node {
@@ -97,6 +105,7 @@ pub struct Node {
     openings: BTreeMap<(Epoch, GateId), Duration>,
     announced: u32,
     announcing: Option<Announcing>,
+    settled: Option<Settled>,
 }
 
 impl Node {
@@ -121,6 +130,7 @@ impl Node {
             openings: BTreeMap::new(),
             announced: 0,
             announcing: None,
+            settled: None,
         }
     }
 
@@ -153,6 +163,7 @@ impl Node {
         self.claimant.fence(evidence);
         self.claimant.clear(now, evidence);
         self.claimant.give_up(now, evidence);
+        self.note_settled(now);
         let mut actions = self.gates(now);
         let said = self.say(now, pulses);
         actions.extend(said.into_iter().chain(answers).map(|(to, flags, echo)| {
@@ -211,10 +222,23 @@ impl Node {
         self.claimant.held_until().filter(|_| !self.claimant.released)
     }
 
-    /// Whether nobody can forward under an epoch before the committed one, which this host has applied:
-    /// only then may the next one be proposed.
+    /// Whether nobody can forward under an epoch before the committed one, which this host has applied.
     pub fn is_settled(&self) -> bool {
         self.claimant.is_settled(Evidence { guard: &self.guard, peers: &self.peers })
+    }
+
+    /// Whether the next epoch may be proposed: the committed one is settled, and its gates have had time to open.
+    /// A gate that is still waiting for the skew would wait again in the next epoch.
+    pub fn may_propose(&self, now: Duration) -> bool {
+        self.settled.is_some_and(|settled| now >= settled.since + self.timing.skew * 2)
+    }
+
+    fn note_settled(&mut self, now: Duration) {
+        let epoch = self.claimed();
+        let running = self.peers.count_running(epoch);
+        let same = self.settled.filter(|known| known.epoch == epoch && known.running == running);
+        self.settled =
+            self.is_settled().then(|| same.unwrap_or(Settled { epoch, running, since: now }));
     }
 
     /// Members that a majority of guards has condemned in the committed epoch, or that gave up their

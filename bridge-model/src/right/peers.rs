@@ -108,6 +108,11 @@ impl Peers {
         self.0.values().any(|peer| peer.committed < epoch && peer.heard >= since)
     }
 
+    /// How many members run `epoch`.
+    pub(super) fn count_running(&self, epoch: Epoch) -> usize {
+        self.0.values().filter(|peer| peer.claimed == epoch).count()
+    }
+
     /// Forgets verdicts of epochs that are over.
     pub(super) fn forget_before(&mut self, epoch: Epoch) {
         for peer in self.0.values_mut() {

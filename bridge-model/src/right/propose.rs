@@ -36,8 +36,8 @@ pub struct Wanted {
     pub doubted: BTreeSet<NodeId>,
 }
 
-/// The term that should replace the present one; `None` if that serves. Only to be proposed by a member
-/// for which the present one [is settled](super::Node::is_settled).
+/// The term that should replace the present one; `None` if that serves. Only for a member that
+/// [may propose](super::Node::may_propose).
 ///
 /// Whoever forwards goes on (it is not revertive), and so does the backup that took over from one that
 /// fell. A part that somebody lost, or nobody has, goes to a member that has been steady for a while.

@@ -109,6 +109,8 @@ pub(crate) struct Plan {
     pub(crate) retimed: Vec<(u64, Failover)>,
     /// A planted mistake: members take the previous term to have had the timers of the present one.
     pub(crate) forgets_old_timers: bool,
+    /// A member that gets no log entries for a time, while its heartbeats pass.
+    pub(crate) log_stall: Option<(u64, Range<u64>)>,
 }
 
 impl Plan {
@@ -174,6 +176,7 @@ impl Plan {
             timers: Failover::DEFAULT,
             retimed: Vec::new(),
             forgets_old_timers: false,
+            log_stall: None,
         }
     }
 

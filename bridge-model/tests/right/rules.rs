@@ -208,6 +208,44 @@ fn what_a_new_term_takes_from_a_host_without_a_trunk_is_no_planned_move() {
 }
 
 #[test]
+fn a_new_term_does_not_postpone_the_verdict_on_a_silent_member() {
+    let mut guard = Member::new(3, 1);
+    guard.wait(15 * MS);
+    let mut term = first_term(2);
+    term.members.insert(NodeId(2), Incarnation(2));
+    guard.event(Event::Committed(Arc::new(Rights::new(term, Some(first_term(1))))));
+    let condemns = |guard: &Member, member, epoch| {
+        let verdict = Verdict { member: NodeId(member), epoch: Epoch(epoch) };
+        guard.sent.last().unwrap().verdicts.contains(&verdict)
+    };
+    guard.wait(6 * MS);
+    assert!(!condemns(&guard, 1, 1) && !condemns(&guard, 1, 2));
+
+    guard.wait(MS);
+
+    assert!(condemns(&guard, 1, 1) && condemns(&guard, 1, 2));
+    assert!(!condemns(&guard, 2, 2), "a member that has restarted gets a whole dead interval");
+}
+
+#[test]
+fn no_term_is_proposed_until_the_gates_of_every_member_have_had_time_to_open() {
+    let skew = Timing::default().skew;
+    let mut member = Member::new(3, 1);
+    member.wait(skew);
+    assert!(member.node.is_settled() && !member.node.may_propose(member.now));
+    member.wait(skew);
+    assert!(member.node.may_propose(member.now));
+
+    let late = member.pulse(1);
+    member.event(Event::Received(vec![late]));
+
+    member.wait(skew);
+    assert!(!member.node.may_propose(member.now), "its gates open about now");
+    member.wait(skew);
+    assert!(member.node.may_propose(member.now));
+}
+
+#[test]
 fn g_a_guard_condemns_after_22_ms_of_silence_and_not_before_and_never_takes_it_back() {
     let mut guard = Member::new(3, 1);
     guard.wait(21 * MS);

@@ -32,7 +32,8 @@ fn run(plan: &Plan, random: Random, end: u64) -> World {
     world
 }
 
-/// A fault, a change of the timers from 60 ms before it to 40 ms after, and one back a little later.
+/// A fault, a change of the timers from 60 ms before it to 40 ms after, and one back a little later. In half
+/// of the plans the change comes earlier, and one member learns of it late.
 fn amid(fault: Fault, (from, to): (Failover, Failover), random: &mut Random) -> Plan {
     let mut plan = Plan::new(fault, random).delayed(RUNNING);
     let at = plan.begin - 60 * MS + random.below(100 * MS);
@@ -40,6 +41,11 @@ fn amid(fault: Fault, (from, to): (Failover, Failover), random: &mut Random) -> 
     plan.retimed = vec![(at, to)];
     if random.below(2) == 0 {
         plan.retimed.push((at + random.between(10 * MS, 400 * MS), from));
+    }
+    if random.below(2) == 0 {
+        let at = at - random.below(150 * MS);
+        plan.retimed[0].0 = at;
+        plan.log_stall = Some((random.pick(&[1, 1, 2, 3]), at..at + random.below(400 * MS)));
     }
     plan
 }

@@ -420,7 +420,9 @@ impl World {
             *other == member || is_up(*other) && both
         };
         let with = MEMBERS.iter().filter(|other| reaches(other)).count();
-        if !self.has_log || !is_up(member) || with < 2 {
+        let stall = self.plan.log_stall.as_ref();
+        let is_stalled = stall.is_some_and(|(who, when)| *who == member && when.contains(&now));
+        if !self.has_log || !is_up(member) || with < 2 || is_stalled {
             return;
         }
         let host = &self.hosts[&member];
@@ -438,7 +440,7 @@ impl World {
         let host = &self.hosts[&member];
         let newest = self.log.last().unwrap();
         let node = host.node.as_ref().unwrap();
-        if !node.is_settled()
+        if !node.may_propose(host.clock.read(now))
             || node.committed().map(|rights| rights.epoch()) != Some(newest.epoch())
         {
             return;

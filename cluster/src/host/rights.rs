@@ -283,8 +283,7 @@ impl Feeder {
             fallen: overview.failed.members.clone(),
             doubted: overview.doubted.clone(),
         };
-        let is_settled = epoch == Epoch(0) || overview.is_settled;
-        if !is_settled {
+        if epoch != Epoch(0) && !overview.may_propose {
             return None;
         }
         if let Some((before, term)) = &mut self.known.seen

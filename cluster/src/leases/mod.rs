@@ -127,8 +127,10 @@ pub struct Overview {
     pub failed: Failed,
     /// Members that a guard has condemned although it hears them.
     pub doubted: BTreeSet<NodeId>,
-    /// Nobody forwards under an older epoch any more: another one may be proposed.
+    /// Nobody forwards under an older epoch any more.
     pub is_settled: bool,
+    /// The next epoch may be proposed.
+    pub may_propose: bool,
     /// The newest epoch that is known here.
     pub committed: Epoch,
     /// How long this host's lease still is; `None`: it has none.

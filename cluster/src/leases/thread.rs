@@ -399,6 +399,7 @@ impl Thread {
             failed: self.failed.clone(),
             doubted: node.doubted(now),
             is_settled: node.is_settled(),
+            may_propose: node.may_propose(now),
             committed: node.committed().map_or(Epoch(0), |rights| rights.epoch()),
             lease: node.lease().and_then(|end| end.checked_sub(now)).filter(|left| !left.is_zero()),
             held_up: self.held_up.0,
