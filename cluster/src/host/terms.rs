@@ -48,8 +48,9 @@ pub(super) fn next_term(state: &Replicated, overview: &Overview) -> Option<Term>
             return None;
         }
     };
-    // Whoever forwards by the site when leases begin again goes on.
-    let elected = old.filter(|_| is_first).map(|old| forwarders(&state.topology, &old.passed_over));
+    // Whoever forwards by the site when leases begin goes on: the first term opens its gates without a lease.
+    let passed_over = old.map(|old| old.passed_over.clone()).unwrap_or_default();
+    let elected = is_first.then(|| forwarders(&state.topology, &passed_over));
     let line = |name: &Name, vid, line: Line| {
         let candidates = wanted.segments.get(name).into_iter().flatten();
         let carriers = candidates.filter(|one| one.vids.contains(vid)).map(|one| one.host);
@@ -260,6 +261,29 @@ trunks:
 
         grant(&mut state, second);
         assert_eq!(next_term(&state, &overview(3, 2)), None, "it serves");
+    }
+
+    #[test]
+    fn the_first_term_moves_no_vlan_from_the_host_that_forwards_it_by_the_site() {
+        for mode in ["lease", "stp-transparent"] {
+            let bridges: Vec<_> = (1..=16).map(|vid| format!("{{name: b{vid}}}")).collect();
+            let link = |vid| format!("{{gatewayBridge: gw, vid: {vid}, bridge: b{vid}}}");
+            let links: Vec<_> = (1..=16).map(link).collect();
+            let text = SITE.replace("{name: gw}", &format!("{{name: gw, mode: {mode}}}"));
+            let text =
+                format!("{text}bridges: [{}]\nvlanLinks: [{}]", bridges.join(","), links.join(","));
+            let mut state = state(&TRIO);
+            state.topology = Arc::new(site::parse("site.yaml", &text).unwrap());
+            let before = forwarders(&state.topology, &BTreeSet::new());
+
+            let first = next_term(&state, &overview(3, 0)).unwrap();
+
+            assert_eq!(before.len(), 16);
+            for ((gateway, vid), host) in before {
+                let designated = first.segments[gateway].line(vid).unwrap().designated;
+                assert_eq!(designated, state.members.by_name(host).unwrap().id, "{mode}: {vid}");
+            }
+        }
     }
 
     #[test]
