@@ -71,18 +71,18 @@ impl Control {
     }
 
     /// The tunnel to `peer` is back. If that gateway has taken over meanwhile, it knew none of the guests here.
+    ///
+    /// The running tables cannot tell whether it has: they keep a VLAN that was given up until the next term is compiled.
     pub(super) fn watch_returned(&mut self, now: Duration, peer: &Name) {
-        let Some(leases) = &self.view.leases else { return };
+        if self.view.leases.is_none() {
+            return;
+        }
         let site = self.shared.site();
         let shared = site.topology.gateway_bridges.keys().filter(|gateway| {
             [peer, &self.view.host].iter().all(|host| hosts(&site, gateway).any(|one| one == *host))
         });
-        let elsewhere = |gateway: &Name| {
-            let vids = site.topology.linked_vids(gateway);
-            let vids = leases.open.get(gateway).map_or(vids.clone(), |open| vids.difference(open));
-            (!vids.is_empty()).then(|| (gateway.clone(), vids))
-        };
-        let lost: Vids = shared.filter_map(elsewhere).collect();
+        let linked = shared.map(|gateway| (gateway.clone(), site.topology.linked_vids(gateway)));
+        let lost: Vids = linked.filter(|(_, vids)| !vids.is_empty()).collect();
         if !lost.is_empty() {
             self.watch_moved(now, &Vids::new(), &lost);
         }
@@ -181,7 +181,7 @@ impl Control {
             }
             if outcome.duplicates > 0 {
                 let (frames, vids) = (outcome.duplicates, &outcome.doubled);
-                tracing::warn!(%gateway, %vids, frames, "frames came twice at a takeover");
+                tracing::warn!(%gateway, %vids, frames, "duplicate frames were seen during a takeover");
             }
             outcome
         });

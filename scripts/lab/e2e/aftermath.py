@@ -13,12 +13,12 @@ _RARP = 0x8035
 SILENT, UNWANTED, DOUBLED, ON_SEGMENT, GUEST, SERVER = range(200, 206)  # stations
 
 
-def run(report, pair, is_soak):
+def run(report, pair):
     """It ends the streams: these stations are silent."""
     _missed(report, pair)
     _foreign(report, pair)
     _guest(report, pair)
-    _blackholed(report, pair, is_soak)
+    _blackholed(report, pair)
     _dark(report, pair)
 
 
@@ -106,7 +106,7 @@ def _guest(report, pair):
         heal()
 
 
-def _blackholed(report, pair, is_soak):
+def _blackholed(report, pair):
     """A gateway has carrier on the underlay and reaches nobody. The other one has forgotten its guests when it takes over."""
     with _own_guest(pair) as (name, asked, answers):
         before = answers(0) and asked(0)
@@ -118,13 +118,8 @@ def _blackholed(report, pair, is_soak):
         with contextlib.closing(Port(pair.segment, heir.name)) as trunk:
             mend()
             pair.settle()
-            claim = "the underlay is mended: its silent guest is announced, and the segment reaches it"
-            if is_soak:
-                report.check(claim, before and has_forgotten and trunk.recorder.wait(_announces(GUEST), PATIENCE) and asked(1))
-            else:
-                report.skip(claim, "a known defect that shows in some runs; ./scripts/soak lease checks it")
-                report.check("the underlay is back: its guest and the segment reach each other",
-                             before and has_forgotten and answers(1) and asked(1))
+            report.check("the underlay is mended: its silent guest is announced, and the segment reaches it",
+                         before and has_forgotten and trunk.recorder.wait(_announces(GUEST), PATIENCE) and asked(1))
 
 
 def _dark(report, pair):
