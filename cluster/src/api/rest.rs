@@ -8,10 +8,12 @@ mod query;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
-use axum::extract::{Path, Request as HttpRequest, State};
+use axum::extract::rejection::RawPathParamsRejection;
+use axum::extract::{Path, RawPathParams, Request as HttpRequest, State};
 use axum::http::header::{ACCEPT, CACHE_CONTROL, CONTENT_TYPE, ETAG, HeaderValue, IF_MATCH};
 use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
+use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse as _, Response};
 use axum::routing::{get, post};
 use bridge_model::topology::Kind;
@@ -59,6 +61,7 @@ pub(super) fn router(config: ConfigService, cluster: ClusterService) -> Router {
         .route("/v1/cluster", get(cluster_overview))
         .route("/v1/{collection}", get(list).post(create))
         .route("/v1/{collection}/{*id}", get(fetch).patch(update).delete(remove))
+        .route_layer(from_fn(require_utf8_path))
         .method_not_allowed_fallback(wrong_method)
         .with_state(Services { config, cluster })
 }
@@ -73,6 +76,19 @@ pub(super) async fn unknown(request: HttpRequest) -> Response {
     let message = format!("there is nothing at {path}: resources are at /v1/<collection>/<name>");
     read_to_end(request.into_body()).await;
     error(&Status::not_found(message))
+}
+
+/// Without this, axum would refuse such a path in plain text.
+async fn require_utf8_path(
+    parameters: Result<RawPathParams, RawPathParamsRejection>,
+    request: HttpRequest,
+    next: Next,
+) -> Response {
+    if parameters.is_ok() {
+        return next.run(request).await;
+    }
+    read_to_end(request.into_body()).await;
+    error(&bad("path", &"its percent-encoded bytes are not UTF-8").into())
 }
 
 async fn wrong_method(request: HttpRequest) -> Response {

@@ -107,6 +107,7 @@ async fn what_is_asked_wrongly_is_refused_and_changes_nothing() {
     check("POST /v1/cities", &body, 404, "is no collection").await;
     check("PATCH /v1/bridges/mail", &body, 400, "the path says bridges/mail").await;
     check("GET /v1/bridges?pageSize=many", "", 400, "pageSize").await;
+    check("GET /v1/bridges/%ff", "", 400, "not UTF-8").await;
     check("GET /v2/bridges", "", 404, "/v2/bridges").await;
     let typo = json!({ "name": "bridges/typo", "bridge": { "agein": "60s" } }).to_string();
     check("POST /v1/bridges", &typo, 400, "bridge.agein: not known here: did you mean ageing?")
