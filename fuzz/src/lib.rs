@@ -17,6 +17,7 @@ mod protocols;
 mod rest;
 mod scene;
 mod sealed;
+mod stored;
 mod wire;
 
 pub use files::{node, site};
@@ -25,6 +26,7 @@ pub use pipeline::pipeline;
 pub use protocols::protocols;
 pub use rest::Rest;
 pub use sealed::sealed;
+pub use stored::stored;
 pub use wire::wire;
 
 /// Whether an input got through its parser. Tests use it to see that the seeds still do.

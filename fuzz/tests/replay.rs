@@ -78,3 +78,8 @@ fn rest_holds_on_every_input_of_the_corpus() {
     let server = fuzz::Rest::start();
     replay_seeded(|input| server.request(input), "rest");
 }
+
+#[test]
+fn stored_files_hold_on_every_input_of_the_corpus() {
+    replay_seeded(fuzz::stored, "stored");
+}

@@ -358,7 +358,7 @@ impl Log {
 
     fn line(&self, at: WallTime) -> Line {
         Line {
-            sequence: self.head.sequence + 1,
+            sequence: self.head.sequence.saturating_add(1),
             previous: self.head.digest.clone(),
             time: written(at),
             who: String::new(),

@@ -92,14 +92,14 @@ fn verify_file(path: &Path, found: &mut Verified) -> Result<(), Broken> {
             return Err(bad(
                 "it does not follow on the line before it: that one was altered, or lines were removed or put in".to_owned(),
             ));
-        } else if parsed.sequence != found.head.sequence + 1 {
+        } else if Some(parsed.sequence) != found.head.sequence.checked_add(1) {
             return Err(bad(format!(
                 "it has the number {} after {}",
                 parsed.sequence, found.head.sequence
             )));
         }
         found.lines += 1;
-        found.lost += parsed.lost;
+        found.lost = found.lost.saturating_add(parsed.lost);
         found.head = Head { sequence: parsed.sequence, digest: digest(&text) };
     }
     Ok(())
