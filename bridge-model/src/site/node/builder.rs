@@ -17,6 +17,8 @@ use crate::text::Shortened;
 const DEPTH_MAX: usize = 64;
 /// Keys, scalars and collections. 4094 VLANs, each with a bridge and its ports, are some 100,000.
 const VALUES_MAX: usize = 4_000_000;
+/// Items of one list: well above any limit of a site, and far quicker to reach than [`VALUES_MAX`].
+const ITEMS_MAX: usize = 1_000_000;
 /// The text that all aliases together stand for.
 const ALIASED_MIB_MAX: usize = 32;
 /// The same as YAML allows for a key without `?`.
@@ -228,6 +230,10 @@ impl Builder {
         parent.size.bytes += size.bytes;
         parent.size.depth = parent.size.depth.max(size.depth + 1);
         match &mut parent.content {
+            Content::List(items) if items.len() == ITEMS_MAX => {
+                let message = format!("this list has more than {ITEMS_MAX} items");
+                return Err(over_limit(&parent.place, message, "see docs/ops/limits.md"));
+            }
             Content::List(items) => items.push(node),
             Content::Map(mapping) => match mapping.key.take() {
                 Some(Key::Named(place, key)) => mapping.entries.push((place, key, node)),

@@ -78,6 +78,7 @@ fn each_limit_of_a_document_is_named() {
         ("- ".repeat(100_000), "nested more than 64 deep"),
         (chain, "nested more than 64 deep"),
         (bomb, "more than 4000000 values"),
+        (format!("[{}]", "1,".repeat(1_000_001)), "more than 1000000 items"),
         (aliased, "more than 32 MiB of text"),
     ];
     for (text, limit) in table {

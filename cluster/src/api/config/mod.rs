@@ -203,7 +203,8 @@ impl ConfigService {
             let mut parsed = self.parse(request, &state).await;
             if parsed.is_err() && !request.prune {
                 // It may refer to what this member does not know yet.
-                if let Ok(fresh) = self.backend().read().await {
+                let fresh = self.backend().read().await.ok();
+                if let Some(fresh) = fresh.filter(|fresh| fresh.revision != state.revision) {
                     state = fresh;
                     parsed = self.parse(request, &state).await;
                 }
