@@ -44,10 +44,10 @@ class Headroom:
 
 
 def _cpu_ticks() -> tuple[int, int]:
-    """Idle and all clock ticks of the machine."""
+    """Idle and all clock ticks of the machine. Niced work gives way to the lab, so it counts as idle."""
     with open("/proc/stat", encoding="ascii") as file:
         ticks = [int(word) for word in file.readline().split()[1:9]]
-    return ticks[3] + ticks[4], sum(ticks)
+    return ticks[1] + ticks[3] + ticks[4], sum(ticks)
 
 
 def run(report: Report, commands: Mapping[str, Sequence[str]], jobs: int, has_room: Callable[[], bool],
