@@ -23,7 +23,7 @@ use crate::client::DEFAULT_ENDPOINT;
 use crate::kind::{self, Kind};
 use crate::output::Format;
 
-/// Operates a Sluice gateway: VLANs of a physical network bridged to virtual ones.
+/// Operates a Sluice gateway, which bridges the VLANs of a physical network to virtual bridges.
 #[derive(Debug, Parser)]
 #[command(
     name = "sluice",
@@ -63,7 +63,7 @@ pub(crate) struct Global {
 /// How to reach the daemon, and how to prove who asks.
 #[derive(Clone, Debug, Args)]
 pub(crate) struct Access {
-    /// Where the daemon listens: unix:PATH or https://HOST:PORT; the first of several that answers
+    /// Where the daemon listens: unix:PATH or https://HOST:PORT; of several, the first that answers is used
     #[arg(
         long,
         global = true,
@@ -72,10 +72,10 @@ pub(crate) struct Access {
         value_name = "LIST"
     )]
     pub(crate) endpoints: String,
-    /// With https: the certificate that daemons must prove themselves with (PEM)
+    /// With https: the CA certificate used to verify the daemon (PEM)
     #[arg(long, global = true, env = "SLUICE_CA", value_name = "FILE")]
     pub(crate) ca: Option<PathBuf>,
-    /// With https: the client's certificate (PEM), as `sluice cluster certificate` wrote it
+    /// With https: the client certificate (PEM), as written by `sluice cluster certificate`
     #[arg(long, global = true, env = "SLUICE_CERT", value_name = "FILE")]
     pub(crate) cert: Option<PathBuf>,
     /// With https: the private key of --cert (PEM)
@@ -89,20 +89,20 @@ pub(crate) struct Access {
 /// What to do.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
-    /// Show how the gateway is, the worst thing first; exit code 12 if something is wrong
+    /// Show the health of the gateway, worst condition first; exit code 12 if something is wrong
     Status,
     /// List the objects of a kind, or show one
     Get(Get),
     /// Show one object with everything that refers to it
     Describe(Describe),
-    /// Look into the MAC tables and change them
+    /// Show and change the MAC tables
     #[command(subcommand)]
     Fdb(Fdb),
     /// Show ports with their counters
     Ports(Ports),
-    /// Show the far ends of tunnels, and how they are reached
+    /// Show tunnel peers and the paths to them
     Tunnels(Tunnels),
-    /// Show the links to the underlay, and the neighbours there
+    /// Show the underlay links and their neighbours
     Underlay,
     /// Show which frames were dropped, why, and what to do about it
     Drops(Drops),
@@ -110,7 +110,7 @@ pub(crate) enum Command {
     Explain(Explain),
     /// Check a site file (offline) or this host, before anything is changed
     Check(Check),
-    /// Change the site to what a document says
+    /// Apply a site document
     Apply(Apply),
     /// Change single fields of an object, and leave the others as they are
     Set(Set),
@@ -118,25 +118,25 @@ pub(crate) enum Command {
     Diff(Diff),
     /// Print the site as a document that `apply` accepts
     Export,
-    /// Remove objects, all or none
+    /// Remove objects in one atomic change
     Delete(Delete),
     /// Show who changed what and when, newest first
     History(History),
-    /// Make the site what it was at a revision, or undo the change on trial
+    /// Return the site to an earlier revision, or undo the change that awaits confirmation
     Rollback(Rollback),
-    /// Keep a change that was applied with --confirm
+    /// Confirm a change that was applied with --confirm
     Confirm(Confirm),
-    /// Show the cluster and change who belongs to it
+    /// Show the cluster and manage its members
     #[command(subcommand)]
     Cluster(Cluster),
-    /// Have other hosts forward what a host forwards, and keep it out until `undrain`
+    /// Move the VLANs of a host to other hosts, and keep it from forwarding until `undrain`
     Drain(Drain),
     /// Let a drained host forward again
     Undrain(Undrain),
-    /// Let something fail on purpose, and measure what that comes to
+    /// Simulate a failure and measure the fail-over
     #[command(subcommand)]
     Drill(Drill),
-    /// Wait until the workers run what is configured
+    /// Wait until the workers run the current configuration
     Wait(Wait),
     /// Show the versions of this program and of the daemon
     Version,
@@ -190,7 +190,7 @@ pub(crate) enum Fdb {
     Add(FdbAdd),
     /// Remove an entry, static or learned
     Del(FdbDel),
-    /// Forget learned entries; static ones stay
+    /// Flush learned entries; static ones stay
     Flush(FdbFlush),
 }
 
@@ -200,10 +200,10 @@ pub(crate) struct FdbShow {
     /// Only this bridge
     #[arg(long)]
     pub(crate) bridge: Option<String>,
-    /// Only behind this port; `@gw-b` is the tunnel to that host or endpoint
+    /// Only entries on this port; `@gw-b` is the tunnel to that host or external VTEP
     #[arg(long)]
     pub(crate) port: Option<String>,
-    /// Only this station
+    /// Only this MAC address
     #[arg(long)]
     pub(crate) mac: Option<MacAddr>,
     /// Only this VID
@@ -220,12 +220,12 @@ pub(crate) struct FdbShow {
 /// A static entry.
 #[derive(Debug, Args)]
 pub(crate) struct FdbAdd {
-    /// The station's address
+    /// The MAC address
     pub(crate) mac: MacAddr,
-    /// The bridge that the station is in
+    /// The bridge of the entry
     #[arg(long)]
     pub(crate) bridge: String,
-    /// The trunk, access port or tunnel behind which the station is
+    /// The trunk, access port or tunnel that leads to the MAC address
     #[arg(long)]
     pub(crate) port: String,
     /// If the port is a trunk: the VID of the VLAN link that leads there
@@ -248,15 +248,15 @@ pub(crate) struct FdbAdd {
 /// An entry to remove.
 #[derive(Debug, Args)]
 pub(crate) struct FdbDel {
-    /// The station's address
+    /// The MAC address
     pub(crate) mac: MacAddr,
-    /// The bridge that the station is in
+    /// The bridge of the entry
     #[arg(long)]
     pub(crate) bridge: String,
-    /// The VID, if the address is known under several
+    /// The VID, if the address is known in several VLANs
     #[arg(long, value_parser = vid)]
     pub(crate) vid: Option<VlanId>,
-    /// That there is no such entry is success
+    /// Succeed if there is no such entry
     #[arg(long)]
     pub(crate) allow_missing: bool,
     /// How a repetition is known.
@@ -271,10 +271,10 @@ pub(crate) struct FdbFlush {
     /// Everything learned in this bridge
     #[arg(long)]
     pub(crate) bridge: Option<String>,
-    /// Everything learned behind this trunk or access port, or behind a tunnel: `@gw-b`
+    /// Everything learned on this trunk, access port or tunnel (`@gw-b`)
     #[arg(long)]
     pub(crate) port: Option<String>,
-    /// Everything learned behind the trunks of this gateway bridge
+    /// Everything learned on the trunks of this gateway bridge
     #[arg(long)]
     pub(crate) gateway_bridge: Option<String>,
     /// Everything
@@ -290,13 +290,13 @@ pub(crate) struct FdbFlush {
 pub(crate) struct Ports {
     /// Only this port
     pub(crate) port: Option<String>,
-    /// Counters of each VID of the trunks
+    /// Show the counters of each VID of the trunks
     #[arg(long)]
     pub(crate) vlans: bool,
-    /// The devices of the node file and the counters of their drivers instead
+    /// Show the devices of the node file and their driver counters instead
     #[arg(long, conflicts_with_all = ["vlans", "port", "neighbors"])]
     pub(crate) interfaces: bool,
-    /// Who is at the other end of the trunks instead, as heard by LLDP
+    /// Show the LLDP neighbours of the trunks instead
     #[arg(long, conflicts_with_all = ["vlans", "port"])]
     pub(crate) neighbors: bool,
 }
@@ -317,10 +317,10 @@ pub(crate) struct Drops {
     /// Only this port or interface; `@gw-b` is a tunnel, `%up0` an underlay link
     #[arg(long)]
     pub(crate) port: Option<String>,
-    /// Also the reasons for which nothing was dropped
+    /// Also list the reasons for which nothing was dropped
     #[arg(long)]
     pub(crate) all: bool,
-    /// Only where every frame went, for each worker; exit code 12 if the difference is not 0
+    /// Show only the frame accounting of each worker; exit code 12 if the difference is not 0
     #[arg(long, conflicts_with_all = ["reason", "port", "all"])]
     pub(crate) accounting: bool,
 }
@@ -355,10 +355,10 @@ pub(crate) struct Check {
     /// The site document; `-` is stdin
     #[arg(short, long, value_name = "FILE")]
     pub(crate) file: Option<PathBuf>,
-    /// With --file: the site that the document is to be laid over, so that it may refer to it
+    /// With --file: the site to apply the document on top of, so that it can refer to its objects
     #[arg(long, requires = "file", value_name = "FILE")]
     pub(crate) base: Option<PathBuf>,
-    /// This host: CPUs, memory, devices, permissions
+    /// Check this host: CPUs, memory, devices, permissions
     #[arg(long)]
     pub(crate) host: bool,
     /// With --host: the node file
@@ -380,7 +380,7 @@ pub(crate) struct Wait {
 /// What can be waited for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
 pub(crate) enum Condition {
-    /// Every worker of every host runs tables that contain it
+    /// Every worker of every host runs tables that contain the objects
     Programmed,
 }
 

@@ -253,7 +253,7 @@ async fn open(endpoint: &str, tls: &Tls) -> Result<Result<Channel, TransportErro
     let target = Endpoint::from_shared(endpoint.to_owned());
     let target = target.map_err(|error| refuse(error.to_string()))?;
     if !endpoint.starts_with("https:") {
-        return Err(refuse("over the network the API speaks TLS only".to_owned()));
+        return Err(refuse("the API requires TLS over the network: use https://".to_owned()));
     }
     let Some(config) = tls.config.clone() else {
         return Err(refuse("https needs --ca, and --cert with --key or --token-file".to_owned()));
@@ -278,7 +278,7 @@ fn causes<'a>(
 fn reason(error: &TransportError) -> String {
     match io_cause(error).map(|cause| (cause.kind(), cause)) {
         Some((io::ErrorKind::NotFound, _)) => "the socket does not exist".to_owned(),
-        Some((io::ErrorKind::ConnectionRefused, _)) => "nobody listens there".to_owned(),
+        Some((io::ErrorKind::ConnectionRefused, _)) => "nothing is listening there".to_owned(),
         Some((_, cause)) => cause.to_string(),
         None => causes(error).last().map_or_else(String::new, ToString::to_string),
     }

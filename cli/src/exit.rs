@@ -35,27 +35,27 @@ macro_rules! exit_codes {
 }
 
 exit_codes! {
-    Ok = 0, "ok", "The command did what it was asked to, and found nothing wrong.",
+    Ok = 0, "ok", "The command succeeded and found nothing wrong.",
         "Nothing.";
-    Error = 1, "error", "It failed for a reason that no other code names.",
+    Error = 1, "error", "The command failed for a reason that no other code covers.",
         "Read the message on stderr.";
     Usage = 2, "usage", "The command line is wrong: unknown command, option or value.",
         "See `sluice help COMMAND`.";
     NotFound = 3, "not_found", "An object, reason or file named on the command line does not exist.",
         "See `sluice get KIND` for what exists.";
-    Conflict = 4, "conflict", "The change collides with the present state, for example an outdated revision.",
-        "Read the state again, look at `sluice diff`, and repeat.";
-    Invalid = 5, "invalid", "A document or a value is not acceptable, whatever the present state is.",
+    Conflict = 4, "conflict", "The change conflicts with the current state, for example an outdated revision.",
+        "Read the state again, look at `sluice diff`, and retry.";
+    Invalid = 5, "invalid", "A document or a value is invalid, whatever the current state is.",
         "Correct what the message points at.";
     Unavailable = 6, "unavailable", "No daemon answers at the endpoint, or it is starting or stopping.",
-        "Start it, or name another endpoint; a script may try again.";
+        "Start the daemon, or name another endpoint; a script may retry.";
     Timeout = 7, "timeout", "No answer came within `--timeout`, or not every worker runs the change yet.",
-        "Find out with `sluice status`; a change may have been made or not.";
+        "Check with `sluice status`: a change may or may not have been made.";
     Denied = 8, "denied", "The user may not do this, or may not open the control socket.",
-        "Use an account that may: root, or a member of the group that owns the socket (`control.group` in the node file).";
-    Differences = 10, "differences", "`diff` found differences, as it was asked to look for.",
+        "Run the command as root, or as a member of the group that owns the socket (`control.group` in the node file).";
+    Differences = 10, "differences", "`diff` found differences.",
         "Review them, then `sluice apply`.";
-    TraceDropped = 11, "trace_dropped", "A traced frame was dropped. Reserved for `trace`: no command of this release ends so.",
+    TraceDropped = 11, "trace_dropped", "A traced frame was dropped. Reserved for `trace`: no command of this release returns it.",
         "Read the verdict.";
     Problems = 12, "problems", "`status`, `check` or `drops --accounting` found problems, or a `drill` found nothing to take over or too long a gap. The result is complete.",
         "Follow the remedy in each line.";

@@ -32,7 +32,7 @@ pub(crate) enum Failure {
     Usage(String),
     /// An endpoint is written in a way that is not understood.
     #[error(
-        "the endpoint {endpoint:?} is not understood: {reason}\n  \
+        "the endpoint {endpoint:?} is invalid: {reason}\n  \
          expected unix:/run/sluice/sluiced.sock or https://HOST:PORT, several separated by commas"
     )]
     Endpoint {
@@ -49,9 +49,9 @@ pub(crate) enum Failure {
     },
     /// The socket exists, and may not be opened.
     #[error(
-        "the control socket {endpoint} may not be opened by this user\n  \
+        "this user may not open the control socket {endpoint}\n  \
          run the command as root, or as a member of the group that owns the socket (ls -l {path}); \
-         `control.group` in the node file says which that is"
+         `control.group` in the node file sets that group"
     )]
     SocketDenied {
         /// As given.
@@ -61,8 +61,9 @@ pub(crate) enum Failure {
     },
     /// The daemon does not prove that it belongs to the cluster of `--ca`.
     #[error(
-        "{endpoint} is not known to the authority in {}: {reason}\n  \
-         name the ca.crt of its cluster with --ca: `sluice cluster certificate` on a member writes it",
+        "the certificate of {endpoint} is not signed by the CA in {}: {reason}\n  \
+         pass the ca.crt of that cluster with --ca; `sluice cluster certificate` on a member \
+         writes that file",
         .ca.display()
     )]
     Untrusted {
@@ -76,7 +77,7 @@ pub(crate) enum Failure {
     /// The certificate that the command line names is of no use any more.
     #[error(
         "the certificate {} expired on {end}\n  \
-         have an administrator make another: sluice cluster certificate NAME --role ROLE",
+         ask an administrator for a new one: sluice cluster certificate NAME --role ROLE",
         .path.display()
     )]
     Expired {
@@ -101,7 +102,7 @@ pub(crate) enum Failure {
     },
     /// The daemon answers, but what was waited for has not happened in time.
     #[error(
-        "{task}: it is not after {}{}\n  \
+        "{task}: timed out after {}{}\n  \
          see `sluice cluster status`, or allow more time with --timeout",
         crate::output::duration(*.limit),
         .reasons.iter().fold(String::new(), |text, reason| text + "\n  " + reason)
@@ -116,7 +117,9 @@ pub(crate) enum Failure {
     },
     /// Nobody knows whether a change was made.
     #[error(
-        "{cause}\n  to be sure, repeat the command here or on another member with --request-id {request_id}: then it is made once"
+        "{cause}\n  \
+         to be sure, repeat the command here or on another member with --request-id {request_id}: \
+         the change is then made only once"
     )]
     Unsure {
         /// Why not.
@@ -150,7 +153,7 @@ pub(crate) enum Failure {
     },
     /// A file would be lost.
     #[error(
-        "{} exists and was not replaced\n  choose another --directory, or say --replace",
+        "{} exists and was not replaced\n  choose another --directory, or add --replace",
         .path.display()
     )]
     Exists {
@@ -177,7 +180,7 @@ pub(crate) enum Failure {
     /// The change is made, and not in use by every worker.
     #[error(
         "revision {revision} is saved, but not every worker runs it yet\n  \
-         see which with `sluice status`; wait for it with `sluice wait --for=programmed`"
+         `sluice status` shows which do not; wait with `sluice wait --for=programmed`"
     )]
     NotProgrammed {
         /// The revision after the change.
@@ -185,8 +188,8 @@ pub(crate) enum Failure {
     },
     /// The flush is ordered, and not seen by every worker.
     #[error(
-        "not every worker has forgotten the entries yet\n  \
-         see which with `sluice status`; a flush may be repeated"
+        "not every worker has flushed the entries yet\n  \
+         `sluice status` shows which have not; it is safe to repeat the flush"
     )]
     NotFlushed,
     /// The host check could not be run, or said something that is not understood.
@@ -199,9 +202,9 @@ pub(crate) enum Failure {
     },
     /// The daemon's own check ended without a result; it has said why.
     #[error(
-        "{} checked nothing and ended {}\n  its own message is above; `--config FILE` names another node file",
+        "{} checked nothing and exited {}\n  its own message is above; `--config FILE` names another node file",
         .daemon.display(),
-        .code.map_or_else(|| "by a signal".to_owned(), |code| format!("with exit code {code}"))
+        .code.map_or_else(|| "on a signal".to_owned(), |code| format!("with code {code}"))
     )]
     DaemonRefused {
         /// The program that was run.
@@ -210,7 +213,7 @@ pub(crate) enum Failure {
         code: Option<i32>,
     },
     /// The daemon stopped in the middle of an answer.
-    #[error("{what} is not complete: the connection ended before its end\n  try again")]
+    #[error("{what} is incomplete: the connection closed early\n  try again")]
     Incomplete {
         /// What was to come.
         what: &'static str,
@@ -330,8 +333,9 @@ fn refused(task: &str, status: &Status) -> String {
     let Some(api) = ApiFailure::from_status(status) else {
         if status.code() == Code::Unimplemented {
             return format!(
-                "{task}: this member does not offer that\n  a witness has no ports and forwards nothing: see `sluice cluster \
-                 status` there; of a gateway, compare `sluice version`"
+                "{task}: this member does not support the request\n  \
+                 a witness has no ports and forwards nothing: use `sluice cluster status` there; \
+                 on a gateway, compare the releases with `sluice version`"
             );
         }
         let hint = match status.code() {

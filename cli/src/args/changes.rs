@@ -11,7 +11,7 @@ use crate::kind::resource_name;
 /// The id of a request.
 #[derive(Debug, Args)]
 pub(crate) struct RequestId {
-    /// Repeated with the same id, the change is made once [default: a new one each time]
+    /// Repeating a request with the same id makes the change only once [default: a new id each time]
     #[arg(long, value_name = "ID")]
     pub(crate) request_id: Option<String>,
 }
@@ -37,7 +37,7 @@ pub(crate) struct Apply {
     /// How a repetition is known.
     #[command(flatten)]
     pub(crate) request: RequestId,
-    /// Undo the change after this time unless `sluice confirm` says to keep it, for example 5m
+    /// Commit-confirmed: roll the change back after this time, for example 5m, unless `sluice confirm` is run
     #[arg(long, value_parser = timeout, value_name = "TIME", conflicts_with = "dry_run")]
     pub(crate) confirm: Option<Duration>,
 }
@@ -48,7 +48,7 @@ pub(crate) struct Consent {
     /// With --prune: let an empty document remove every object
     #[arg(long, requires = "prune")]
     pub(crate) allow_empty: bool,
-    /// Do not ask before --prune removes much
+    /// Do not ask before --prune removes many objects
     #[arg(short, long)]
     pub(crate) yes: bool,
 }
@@ -59,7 +59,7 @@ pub(crate) struct Delete {
     /// Resource names such as `vlanLinks/gw/100`, or a kind and names within it: `bridge web db`
     #[arg(value_name = "KIND/NAME", required = true)]
     pub(crate) objects: Vec<String>,
-    /// That one does not exist is success
+    /// Succeed if an object does not exist
     #[arg(long)]
     pub(crate) allow_missing: bool,
     /// Show the plan; change nothing
@@ -93,7 +93,7 @@ pub(crate) struct History {
     /// Only changes of this object, for example `vlanLinks/gw/100`
     #[arg(value_name = "KIND/NAME")]
     pub(crate) object: Option<String>,
-    /// At most this many
+    /// Show at most this many changes
     #[arg(long, default_value_t = 20, value_parser = clap::value_parser!(u8).range(1..))]
     pub(crate) limit: u8,
 }
@@ -101,7 +101,7 @@ pub(crate) struct History {
 /// Arguments of `rollback`.
 #[derive(Debug, Args)]
 pub(crate) struct Rollback {
-    /// The revision to go back to [default: undo the change on trial]
+    /// The revision to go back to [default: undo the change that awaits confirmation]
     pub(crate) revision: Option<u64>,
     /// Show the plan; change nothing
     #[arg(long)]
@@ -114,7 +114,7 @@ pub(crate) struct Rollback {
 /// Arguments of `confirm`.
 #[derive(Debug, Args)]
 pub(crate) struct Confirm {
-    /// The revision to keep [default: whichever is on trial]
+    /// The revision to confirm [default: the one that awaits confirmation]
     pub(crate) revision: Option<u64>,
 }
 

@@ -12,42 +12,42 @@ use proto::v1::{ApiRole, MemberRole};
 pub(crate) enum Cluster {
     /// Show members and leader; exit code 12 if something is missing
     Status,
-    /// Make this host ready to be joined: keys, certificates, listener
+    /// Prepare this host for other hosts to join: keys, certificates, listener
     Init,
-    /// Make a token: for one host to join, or for clients of the API
+    /// Create a token for one host to join, or for API clients
     Token(ClusterToken),
-    /// Void a token
+    /// Revoke a token
     RevokeToken {
-        /// Its name
+        /// The name of the token
         name: String,
     },
-    /// Join this host to the cluster that made the token
+    /// Join this host to the cluster that created the token
     Join(ClusterJoin),
-    /// Remove a member for good
+    /// Remove a member permanently
     Remove {
-        /// Its name
+        /// The name of the member
         name: String,
-        /// Do not ask, though hosts may not take over from each other afterwards
+        /// Do not ask, even if fail-over between hosts stops working
         #[arg(short, long)]
         yes: bool,
     },
-    /// Hand the leadership to another voter
+    /// Transfer the leadership to another voter
     TransferLeader {
-        /// Its name [default: the one that is furthest]
+        /// The name of the voter [default: the most up-to-date one]
         to: Option<String>,
     },
-    /// Issue a certificate for a client of the API
+    /// Issue a certificate for an API client
     Certificate(ClusterCertificate),
-    /// List the certificates of this host and when they end; exit code 12 if one ends soon
+    /// List the certificates of this host and when they expire; exit code 12 if one expires soon
     Credentials,
-    /// Print the CAs that clients of the API should trust, as PEM
+    /// Print the CAs that API clients should trust, as PEM
     Ca,
     /// Replace both CAs of the cluster while it runs
     RotateCa {
         /// What to do
         #[arg(value_enum)]
         step: RotationStep,
-        /// Finish without asking, though clients with the old CA are locked out
+        /// Finish without asking, even though clients with the old CA are locked out
         #[arg(short, long)]
         yes: bool,
     },
@@ -56,7 +56,7 @@ pub(crate) enum Cluster {
         /// The file
         file: PathBuf,
     },
-    /// Make the site what a saved state says
+    /// Restore the site from a snapshot file
     Restore {
         /// The file
         file: PathBuf,
@@ -71,11 +71,11 @@ pub(crate) enum Cluster {
 /// A step of a CA rotation.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum RotationStep {
-    /// Make new CAs and move the members to them; exit code 12 while members are missing
+    /// Create new CAs and move the members to them; exit code 12 while members are missing
     Start,
-    /// Retire the old CAs, once clients of the API have the new one
+    /// Retire the old CAs, once the API clients have the new one
     Finish,
-    /// Discard the new CAs, unless all members trust them already
+    /// Discard the new CAs, unless all members already trust them
     Abort,
 }
 
@@ -117,9 +117,9 @@ impl JoinRole {
 pub(crate) enum ClientRole {
     /// Read everything
     Viewer,
-    /// Change the site as well
+    /// Read everything and change the site
     Provisioner,
-    /// Administer hosts and cluster as well
+    /// Also administer the hosts and the cluster
     Admin,
 }
 
@@ -138,16 +138,16 @@ impl ClientRole {
 #[derive(Debug, Args)]
 #[command(group = ArgGroup::new("purpose").required(true).args(["join", "api"]))]
 pub(crate) struct ClusterToken {
-    /// One host joins with this role
+    /// Let one host join with this role
     #[arg(long, value_enum, value_name = "ROLE")]
     pub(crate) join: Option<JoinRole>,
-    /// Clients of the API have this role
+    /// Give API clients this role
     #[arg(long, value_enum, value_name = "ROLE")]
     pub(crate) api: Option<ClientRole>,
-    /// How long it is good for [default: 1h to join, a year for the API]
+    /// How long the token is valid [default: 1h to join, a year for the API]
     #[arg(long, value_parser = lifetime, value_name = "TIME")]
     pub(crate) lifetime: Option<Duration>,
-    /// What to call it [default: a random name]
+    /// The name of the token [default: a random name]
     #[arg(long)]
     pub(crate) name: Option<String>,
 }
@@ -160,7 +160,7 @@ pub(crate) struct ClusterJoin {
     /// Where to join, HOST:PORT [default: the addresses in the token]
     #[arg(long)]
     pub(crate) address: Option<String>,
-    /// The site of this host may be lost
+    /// Allow the cluster's site to replace the site of this host
     #[arg(long)]
     pub(crate) discard_site: bool,
 }
@@ -168,18 +168,18 @@ pub(crate) struct ClusterJoin {
 /// Whose certificate.
 #[derive(Debug, Args)]
 pub(crate) struct ClusterCertificate {
-    /// The client's name; it stands in the history of changes
+    /// The client's name, as it appears in the history of changes
     pub(crate) name: String,
     /// What the client may do
     #[arg(long, value_enum)]
     pub(crate) role: ClientRole,
-    /// How long it is good for [default: a year]
+    /// How long the certificate is valid [default: a year]
     #[arg(long, value_parser = lifetime, value_name = "TIME")]
     pub(crate) lifetime: Option<Duration>,
     /// Where NAME.crt, NAME.key and ca.crt are written
     #[arg(long, default_value = ".")]
     pub(crate) directory: PathBuf,
-    /// Replace files that are there already
+    /// Replace existing files
     #[arg(long)]
     pub(crate) replace: bool,
 }

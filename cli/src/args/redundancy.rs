@@ -13,10 +13,10 @@ fn host(given: &str) -> Result<String, Infallible> {
 /// Arguments of `drain`.
 #[derive(Debug, Args)]
 pub(crate) struct Drain {
-    /// The host
+    /// The host to drain
     #[arg(value_parser = host)]
     pub(crate) host: String,
-    /// Also if nobody can forward some VLAN in its place: that VLAN stops
+    /// Drain even if no other host can forward some VLAN; that VLAN stops
     #[arg(long)]
     pub(crate) force: bool,
 }
@@ -32,7 +32,7 @@ pub(crate) struct Undrain {
 /// Subcommands of `drill`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Drill {
-    /// Let a host or a trunk fail for a moment; exit code 12 if a VLAN was without a forwarder for too long, or a frame came twice
+    /// Simulate a brief failure of a host or a trunk; exit code 12 if a VLAN had no forwarder for too long, or a frame was duplicated
     Failover(Failover),
 }
 
@@ -45,7 +45,7 @@ pub(crate) struct Failover {
     /// Do not ask
     #[arg(short, long)]
     pub(crate) yes: bool,
-    /// The longest gap that is good enough [default: 2.5 leases, which is 50ms with the default timers]
+    /// The longest acceptable gap [default: 2.5 leases, which is 50ms with the default timers]
     #[arg(long, value_parser = super::timeout, value_name = "TIME")]
     pub(crate) aim: Option<std::time::Duration>,
 }

@@ -237,8 +237,8 @@ fn applied_text(applied: &ApplyResponse, before: u64) -> String {
     // Revisions grow: an older one is the answer that a request with the same id got the first time.
     if applied.revision < before {
         return format!(
-            "nothing was done now: a request with this id was answered before, by revision {}; the site is at \
-             revision {before}\n",
+            "nothing was changed: a request with this id was already answered, at revision {}; the \
+             site is at revision {before}\n",
             applied.revision
         );
     }
@@ -261,6 +261,6 @@ fn applied_text(applied: &ApplyResponse, before: u64) -> String {
 /// Who does not run a change yet because nobody hears of them.
 pub(super) fn silent_text(hosts: &[String]) -> String {
     hosts.iter().fold(String::new(), |text, host| {
-        text + &format!("  note: {host} is not heard; it runs the change once it is back\n")
+        text + &format!("  note: {host} is unreachable; it applies the change when it is back\n")
     })
 }

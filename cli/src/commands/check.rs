@@ -19,8 +19,8 @@ use crate::failure::Failure;
 use crate::output::{Colour, Output, Report, Tone};
 
 /// Said when something is missing that the rest of the site may have.
-const PART_HINT: &str = "if this is a part of a site, lay it over the whole: --base FILE \
-     (`sluice export` prints the running site)";
+const PART_HINT: &str = "if this is only part of a site, check it against the whole with --base \
+    FILE (`sluice export` prints the running site)";
 
 /// What is known about a site document.
 #[derive(Debug, Serialize)]

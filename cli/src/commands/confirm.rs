@@ -8,7 +8,9 @@ use crate::failure::Failure;
 pub(super) fn confirm(question: &str) -> Result<(), Failure> {
     let refuse = |why: &str| Failure::Usage(format!("{question}\n  {why}"));
     if !io::stdin().is_terminal() {
-        return Err(refuse("nobody is there to answer: add --yes to do it"));
+        return Err(refuse(
+            "cannot ask for confirmation without a terminal: add --yes to go ahead",
+        ));
     }
     let asked = io::stderr().write_all(format!("{question} [y/N] ").as_bytes());
     asked.map_err(Failure::Output)?;

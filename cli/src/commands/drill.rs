@@ -63,9 +63,12 @@ pub(super) async fn failover<W: Write>(
     let aim = given.aim.unwrap_or(expected);
     let (target, what) = target(given.target.as_deref());
     if !given.yes {
-        confirm(&format!("Let {what} fail? Its VLANs stop for up to {}.", duration(expected)))?;
+        confirm(&format!(
+            "Simulate a failure of {what}? Its VLANs stop for up to {}.",
+            duration(expected)
+        ))?;
     }
-    let task = format!("let {what} fail");
+    let task = format!("simulate a failure of {what}");
     let mut service = client.cluster();
     let request = DrillFailoverRequest { target };
     let answer = client.call(&task, service.drill_failover(request)).await?;
@@ -83,7 +86,8 @@ pub(super) async fn failover<W: Write>(
         }
     };
     let converged = tokio::time::timeout(client.limit() + expected, converged).await;
-    let takeovers = converged.map_err(|_| client.late("see all its VLANs taken over"))??;
+    let takeovers =
+        converged.map_err(|_| client.late("wait until all its VLANs are taken over"))??;
     let is_good = |by: &By| gap(&by.takeover) <= aim && by.duplicates() == 0;
     let good = !wanted.is_empty() && takeovers.iter().all(is_good);
     let shown = Shown { host: answer.host, good, takeovers };
@@ -152,12 +156,12 @@ fn text(shown: &Shown, wanted: usize, aim: Duration) -> String {
     let longest = shown.takeovers.iter().map(|by| gap(&by.takeover)).max().unwrap_or_default();
     let verdict = if longest <= aim { "within" } else { "LONGER THAN" };
     let twice = match shown.takeovers.iter().map(By::duplicates).sum::<u64>() {
-        0 => "no frame twice".to_owned(),
-        frames => format!("FRAMES TWICE: {frames}"),
+        0 => "no duplicate frames".to_owned(),
+        frames => format!("DUPLICATE FRAMES: {frames}"),
     };
     format!(
-        "{wanted} {noun} of {host} taken over   longest gap {}, {verdict} {}   {twice}\n  they stay where they are: nothing \
-         moves back\n\n{}",
+        "{wanted} {noun} of {host} taken over   longest gap {}, {verdict} {}   {twice}\n  \
+         the VLANs stay with their new forwarders: there is no fail-back\n\n{}",
         duration(longest),
         duration(aim),
         table.text()

@@ -111,7 +111,7 @@ fn detail(drop: &Drop, wide: bool, text: &mut String) {
         _ = writeln!(text, "    why     {}", drop.meaning);
     }
     if let Some(sample) = &drop.sample {
-        _ = write!(text, "    sample  {}   ({} octets", sample.summary, sample.frame_length);
+        _ = write!(text, "    sample  {}   ({} bytes", sample.summary, sample.frame_length);
         if !sample.interface.is_empty() {
             _ = write!(text, " from {}", sample.interface);
         }

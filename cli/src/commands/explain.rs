@@ -37,7 +37,7 @@ fn one<W: Write>(name: &str, out: &mut Output<W>) -> Result<(), Failure> {
             || "see `sluice explain --list`".to_owned(),
             |near| format!("did you mean `{near}`? See `sluice explain --list` for all"),
         );
-        Failure::NotFound { message: format!("nothing is called {name:?}\n  {hint}") }
+        Failure::NotFound { message: format!("no topic is named {name:?}\n  {hint}") }
     })?;
     let text = found.iter().map(text).collect::<Vec<_>>().join("\n");
     let names = found.iter().map(|topic| topic.name.clone()).collect();

@@ -59,7 +59,9 @@ pub(super) async fn fetch(client: &Client, kind: Kind, name: &str) -> Result<Res
 pub(super) fn model(resource: &Resource) -> Result<Object, Failure> {
     proto::resource::read("resource", resource).map_err(|bad| {
         let (field, why) = (bad.field, bad.description);
-        let reason = format!("{field}: {why}; if sluiced is newer, use its `sluice`, or -o yaml");
+        let reason = format!(
+            "{field}: {why}; if sluiced is newer, use the `sluice` of that release, or -o yaml"
+        );
         Failure::Encode { format: "an object of the site file", reason }
     })
 }

@@ -77,7 +77,9 @@ fn cells(record: &RevisionRecord, wide: bool) -> Vec<String> {
 fn cause(record: &RevisionRecord) -> String {
     let on_trial = record.confirm_deadline.is_some();
     match record.cause() {
-        Cause::Change | Cause::Unspecified if on_trial => "change, on trial".to_owned(),
+        Cause::Change | Cause::Unspecified if on_trial => {
+            "change, awaiting confirmation".to_owned()
+        }
         Cause::Change | Cause::Unspecified => "change".to_owned(),
         Cause::Rollback => format!("back to {}", record.target),
         Cause::Expired => format!("{} not confirmed", record.target),
@@ -171,7 +173,7 @@ pub(super) async fn confirm<W: Write>(
     let request = ConfirmRequest { revision: given.revision.unwrap_or(0) };
     let mut config = client.config();
     let answer = client.call("confirm", config.confirm(request)).await?;
-    let text = format!("revision {} stays\n", answer.revision);
+    let text = format!("revision {} is confirmed\n", answer.revision);
     out.report(&Report { value: &answer, names: vec![answer.revision.to_string()], text })?;
     Ok(Exit::Ok)
 }
@@ -179,6 +181,9 @@ pub(super) async fn confirm<W: Write>(
 /// When a change on trial ends, as a line for people.
 pub(super) fn deadline_text(deadline: Option<&Timestamp>) -> String {
     deadline.map_or_else(String::new, |deadline| {
-        format!("on trial: undone at {} unless you run `sluice confirm`\n", moment(deadline))
+        format!(
+            "commit-confirmed: the change is rolled back at {} unless you run `sluice confirm`\n",
+            moment(deadline)
+        )
     })
 }

@@ -42,19 +42,19 @@ pub(super) fn check<W: Write>(config: Option<&Path>, out: &mut Output<W>) -> Res
     // What the daemon has to say on stderr is for the same reader.
     let answer =
         command.stdin(Stdio::null()).stderr(Stdio::inherit()).output().map_err(|error| {
-            let reason = format!("{} does not run: {error}", daemon.display());
-            fail(reason, "reinstall the package, or name the right one first in PATH")
+            let reason = format!("cannot run {}: {error}", daemon.display());
+            fail(reason, "reinstall the package, or put the right one first in PATH")
         })?;
     let code = answer.status.code();
     if answer.stdout.trim_ascii().is_empty() {
         return Err(Failure::DaemonRefused { daemon, code });
     }
     let value: Value = serde_json::from_slice(&answer.stdout).map_err(|error| {
-        let reason = format!("{} answers with no JSON: {error}", daemon.display());
+        let reason = format!("{} did not print JSON: {error}", daemon.display());
         fail(reason, "install the same version of both: `sluice version`, `sluiced --version`")
     })?;
     let findings = findings(&value).map_err(|error| {
-        let reason = format!("the answer of {} is not understood: {error}", daemon.display());
+        let reason = format!("cannot parse the output of {}: {error}", daemon.display());
         fail(reason, "install the same version of both: `sluice version`, `sluiced --version`")
     })?;
     let names = findings.iter().map(|finding| finding.subject.clone()).collect();
@@ -92,7 +92,7 @@ fn text(findings: &[Finding], colour: Colour) -> String {
     _ = match (failed, warned) {
         (0, 0) => writeln!(text, "this host can run the daemon"),
         (0, _) => writeln!(text, "this host can run the daemon; {warned} to improve"),
-        (_, _) => writeln!(text, "the daemon cannot run: {failed} to mend, {warned} to improve"),
+        (_, _) => writeln!(text, "the daemon cannot run: {failed} to fix, {warned} to improve"),
     };
     text
 }

@@ -43,9 +43,7 @@ pub(super) async fn run<W: Write>(
         let answer = client.call("list the ports", state.list_ports(request)).await?;
         if answer.ports.is_empty() && !only.is_empty() {
             return Err(Failure::NotFound {
-                message: format!(
-                    "this host has no port {only:?}\n  see `sluice ports` for those it has"
-                ),
+                message: format!("this host has no port {only:?}\n  see `sluice ports` for a list"),
             });
         }
         let names = answer.ports.iter().map(|port| port.name.clone()).collect();

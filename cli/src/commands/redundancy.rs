@@ -24,7 +24,7 @@ pub(super) async fn drain<W: Write>(
     let name = &answer.name;
     let mut text = match answer.forwarded_vlans {
         0 => format!(
-            "{name} is drained: it forwards no VLAN\n  when the work on it is done: `sluice undrain {name}`\n"
+            "{name} is drained: it forwards no VLAN\n  when the maintenance is done: `sluice undrain {name}`\n"
         ),
         1 => format!("{name} still forwards 1 VLAN\n"),
         count => format!("{name} still forwards {count} VLANs\n"),
@@ -51,8 +51,8 @@ pub(super) async fn undrain<W: Write>(
         format!("{name} was not drained\n")
     } else {
         format!(
-            "{name} may forward again: at once what nobody else does, the rest when another host fails or is \
-             drained; nothing moves back for it\n"
+            "{name} may forward again. It takes VLANs without a forwarder at once, and others when \
+             their host fails or is drained: there is no fail-back\n"
         )
     };
     out.report(&Report { value: &answer, names: vec![name.clone()], text })?;

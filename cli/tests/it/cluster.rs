@@ -153,13 +153,13 @@ fn a_snapshot_that_breaks_off_is_not_saved_and_what_is_none_is_not_sent() {
 
     let outcome = daemon.run(&["cluster", "snapshot", &name]);
     assert_eq!(outcome.code, 1);
-    assert!(outcome.stderr.contains("not complete"), "{}", outcome.stderr);
+    assert!(outcome.stderr.contains("is incomplete"), "{}", outcome.stderr);
     assert!(!file.exists());
 
     let short = daemon.file("short", "x").display().to_string();
     let outcome = daemon.run(&["cluster", "restore", &short]);
     assert_eq!(outcome.code, 5);
-    assert!(outcome.stderr.contains("no snapshot"), "{}", outcome.stderr);
+    assert!(outcome.stderr.contains("not a snapshot"), "{}", outcome.stderr);
     assert_eq!(daemon.run(&["cluster", "restore", "/nonexistent"]).code, 3);
 }
 
@@ -196,7 +196,7 @@ fn who_removes_a_gateway_is_told_of_its_trunks() {
     let daemon = Daemon::start(Mood::Sound);
 
     let asked = daemon.run(&["cluster", "remove", "gw-a"]);
-    assert!(asked.code == 2 && asked.stderr.contains("no host takes over"), "{}", asked.stderr);
+    assert!(asked.code == 2 && asked.stderr.contains("fewer than 3 arbiters"), "{}", asked.stderr);
     let outcome = daemon.run(&["cluster", "remove", "gw-a", "--yes"]);
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);

@@ -54,7 +54,7 @@ fn a_socket_that_nobody_listens_on_is_told_apart_from_a_missing_one() {
     let outcome = run(&["status", "--endpoints", &format!("unix://{}", socket.display())]);
 
     assert_eq!(outcome.code, 6);
-    assert!(outcome.stderr.contains("nobody listens there"), "{}", outcome.stderr);
+    assert!(outcome.stderr.contains("nothing is listening there"), "{}", outcome.stderr);
 }
 
 #[test]
@@ -76,7 +76,7 @@ fn an_endpoint_that_makes_no_sense_is_a_usage_error() {
         ("/run/x.sock", "write unix:/run/x.sock"),
         ("https://gw:1", "https needs --ca"),
         ("http://a b", "expected unix:"),
-        ("http://gw:1", "TLS only"),
+        ("http://gw:1", "requires TLS"),
         ("gw:1", "https needs --ca"),
     ] {
         for command in ["status", "version"] {
@@ -121,7 +121,7 @@ fn a_daemon_of_another_authority_is_told_from_one_that_does_not_run() {
         let outcome = run(&["--endpoints", &endpoint, "--ca", ca.to_str().unwrap(), "status"]);
 
         assert_eq!(outcome.code, 8, "{}", outcome.stderr);
-        assert!(outcome.stderr.contains("name the ca.crt of its cluster"), "{}", outcome.stderr);
+        assert!(outcome.stderr.contains("pass the ca.crt of that cluster"), "{}", outcome.stderr);
         assert!(!outcome.stderr.contains("systemctl"), "{}", outcome.stderr);
     }
 }
@@ -226,7 +226,7 @@ fn a_bare_code_ends_with_its_exit_code() {
         assert_eq!(outcome.code, exit, "{code:?}: {}", outcome.stderr);
         let why = match code {
             // Whatever is said with it names a method.
-            Code::Unimplemented => "this member does not offer that\n  a witness",
+            Code::Unimplemented => "this member does not support the request\n  a witness",
             _ => "as the test wants it",
         };
         assert!(outcome.stderr.contains(&format!("export the site: {why}")), "{}", outcome.stderr);

@@ -72,7 +72,7 @@ fn the_node_file_is_handed_on() {
 
     assert_eq!(outcome.code, 5);
     assert!(outcome.stderr.contains("--check-host -o json --config /etc/other.toml"));
-    assert!(outcome.stderr.contains("ended with exit code 5"), "{}", outcome.stderr);
+    assert!(outcome.stderr.contains("exited with code 5"), "{}", outcome.stderr);
 }
 
 #[test]
@@ -90,5 +90,5 @@ fn a_daemon_that_is_missing_or_talks_nonsense_is_named() {
 
     let outcome = Place::with_daemon().check(&[], &[("SIGNAL", "9")]);
     assert_eq!(outcome.code, 1);
-    assert!(outcome.stderr.contains("by a signal"), "{}", outcome.stderr);
+    assert!(outcome.stderr.contains("on a signal"), "{}", outcome.stderr);
 }

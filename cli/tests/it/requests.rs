@@ -90,7 +90,7 @@ fn a_request_that_was_answered_before_is_not_told_as_if_it_were_done_now() {
     let outcome = daemon.run_with(&arguments, "hosts: []\n");
 
     assert_eq!(outcome.code, 0, "{}", outcome.stderr);
-    let told = "nothing was done now: a request with this id was answered before, by revision 34";
+    let told = "nothing was changed: a request with this id was already answered, at revision 34";
     assert!(outcome.stdout.contains(told), "{}", outcome.stdout);
 }
 

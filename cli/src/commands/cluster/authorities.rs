@@ -13,7 +13,7 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Output, Report, Table, moment};
 
-const NO_KEYS: &str = "this host has no certificates yet: `sluice cluster init` makes them";
+const NO_KEYS: &str = "this host has no certificates yet: `sluice cluster init` creates them";
 
 async fn read(client: &Client) -> Result<GetCredentialsResponse, Failure> {
     let mut service = client.credentials();

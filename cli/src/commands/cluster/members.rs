@@ -82,7 +82,7 @@ fn log_version(cluster: &Cluster) -> String {
     if waiting.is_empty() {
         format!("log version {in_use} in use; {newest} starts with the first change that needs it")
     } else {
-        format!("log version {in_use} in use; {newest} waits for {}", waiting.join(", "))
+        format!("log version {in_use} in use; {newest} is waiting for {}", waiting.join(", "))
     }
 }
 
@@ -161,10 +161,11 @@ pub(super) async fn init<W: Write>(client: &Client, out: &mut Output<W>) -> Resu
     let mut service = client.cluster();
     let request = service.init_cluster(InitClusterRequest {});
     let answer = client.call("initialise the cluster", request).await?;
-    let did = if answer.already { "was ready" } else { "is ready" };
+    let did = if answer.already { "was already set up" } else { "is ready" };
     let text = format!(
-        "cluster {} {did} to be joined at {}\n  next: `sluice cluster token --join gateway` here, \
-         then `sluice cluster join TOKEN` on the other host\n",
+        "cluster {} {did} for hosts to join at {}\n  \
+         next: `sluice cluster token --join gateway` here, then `sluice cluster join TOKEN` on the \
+         other host\n",
         answer.cluster_id, answer.address
     );
     out.report(&Report { value: &answer, names: vec![answer.cluster_id.clone()], text })?;
@@ -206,7 +207,7 @@ pub(super) async fn remove<W: Write>(
         let cluster = client.call("read the cluster", service.get_cluster(GetClusterRequest {}));
         if is_last_guard(&cluster.await?, &name) {
             confirm(&format!(
-                "Remove {name}? Fewer than {GUARDS} members that may vote are left: no host takes over from another then."
+                "Remove {name}? That leaves fewer than {GUARDS} arbiters, so fail-over between hosts stops working."
             ))?;
         }
     }
@@ -219,7 +220,8 @@ pub(super) async fn remove<W: Write>(
     } else {
         trunks.push(format!("hosts/{name}"));
         format!(
-            "  still in the site: {}; delete what is gone. `sluice status` names VLANs that wait for it\n",
+            "  still in the site: {}; delete what no longer exists. `sluice status` lists the \
+             VLANs that wait for this host\n",
             trunks.join(", ")
         )
     };
@@ -256,7 +258,7 @@ pub(super) async fn transfer<W: Write>(
 ) -> Result<Exit, Failure> {
     let mut service = client.cluster();
     let request = TransferLeaderRequest { to: to.unwrap_or_default() };
-    let task = "hand over the leadership";
+    let task = "transfer the leadership";
     let answer = client.call(task, service.transfer_leader(request)).await?;
     let text = format!("{} leads\n", answer.leader);
     out.report(&Report { value: &answer, names: vec![answer.leader.clone()], text })?;

@@ -56,7 +56,7 @@ pub(super) async fn token<W: Write>(
         name: given.name.clone().unwrap_or_default(),
     };
     let mut service = client.cluster();
-    let answer = client.call("make a token", service.create_token(request)).await?;
+    let answer = client.call("create a token", service.create_token(request)).await?;
     // On its own, so that a script can take it.
     let text = format!("{}\n", answer.token);
     out.report(&Report { value: &answer, names: vec![answer.name.clone()], text })?;
@@ -72,7 +72,7 @@ pub(super) async fn revoke<W: Write>(
     let mut service = client.cluster();
     let request = service.revoke_token(RevokeTokenRequest { name: name.clone() });
     let answer = client.call(&format!("revoke the token {name}"), request).await?;
-    let text = format!("the token {name} is void\n");
+    let text = format!("the token {name} is revoked\n");
     out.report(&Report { value: &answer, names: vec![name], text })?;
     Ok(Exit::Ok)
 }

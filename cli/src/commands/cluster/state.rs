@@ -67,12 +67,15 @@ pub(super) async fn restore<W: Write>(
     let limit = SNAPSHOT_BYTES as u64;
     if std::fs::metadata(file).is_ok_and(|data| data.len() > limit + DIGEST_OCTETS as u64) {
         let (name, limit) = (file.display(), octets(limit));
-        return Err(Failure::Site(format!("{name} is no snapshot: it is longer than {limit}")));
+        return Err(Failure::Site(format!("{name} is not a snapshot: it is longer than {limit}")));
     }
     let content =
         std::fs::read(file).map_err(|source| Failure::Read { path: file.to_owned(), source })?;
     let Some(end) = content.len().checked_sub(DIGEST_OCTETS) else {
-        return Err(Failure::Site(format!("{} is no snapshot: it is too short", file.display())));
+        return Err(Failure::Site(format!(
+            "{} is not a snapshot: it is too short",
+            file.display()
+        )));
     };
     let (data, digest) = content.split_at(end);
     let mut chunks: Vec<SnapshotChunk> = data

@@ -6,5 +6,5 @@ errors:
   column: 8
   code: syntax
   message: illegal placement of ':' indicator
-  help: "a site file is YAML or JSON: check indentation, colons, quotes and brackets up to this place"
+  help: "a site file is YAML or JSON: check indentation, colons, quotes and brackets up to this point"
 problems: []
