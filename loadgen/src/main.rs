@@ -38,27 +38,27 @@ struct Cli {
     /// How long to measure, in seconds.
     #[arg(long, value_name = "SECONDS", default_value = "5", value_parser = seconds)]
     seconds: Duration,
-    /// Search the highest rates without loss and with 0.5 % loss, and measure latencies at 10, 50, 90 and 100 %
-    /// of the first one. Each of these takes so long as `--seconds` says, each trial a tenth of it.
+    /// Search for the highest rates with no loss and with 0.5 % loss, and measure latency at 10, 50, 90 and 100 %
+    /// of the first rate. Each measurement lasts `--seconds`, and each search trial a tenth of that.
     #[arg(long, conflicts_with = "ndjson")]
     search: bool,
-    /// How long to send before that, after every station was heard.
+    /// How long to send before measuring, once every MAC has been seen.
     #[arg(long, value_name = "SECONDS", default_value = "1", value_parser = seconds)]
     warm_up: Duration,
     /// How long to wait for the links to come up.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     wait: Duration,
-    /// The CPU to poll on; `auto` chooses one, and does not know which the device under test has.
+    /// The CPU to poll on; `auto` picks one without knowing which CPU the device under test uses.
     #[arg(long, default_value = "auto")]
     cpu: String,
-    /// Queue pairs of each memif server: as many as its peer brings. Open vSwitch brings one for each of
+    /// Queue pairs of each memif server: as many as its peer uses. Open vSwitch uses one for each of
     /// its polling threads and one more.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=16))]
     queues: u16,
     /// Print a line of JSON every second.
     #[arg(long)]
     ndjson: bool,
-    /// Where the result goes.
+    /// The file to write the result to.
     #[arg(long, value_name = "FILE", default_value = "result.json")]
     result: PathBuf,
 }

@@ -57,7 +57,7 @@ pub enum SessionError {
     NoCpu,
     /// A peer that never came.
     #[error(
-        "interface {interface} has no link after {} s: start what is to be measured, or allow more \
+        "interface {interface} has no link after {} s: start the device under test, or allow more \
          time with --wait",
         waited.as_secs()
     )]
@@ -69,14 +69,14 @@ pub enum SessionError {
     },
     /// A peer that went.
     #[error(
-        "interface {0} has lost its link, so the figures are not of a device at work: see whether what is \
-         measured still runs"
+        "interface {0} has lost its link, so the figures are not valid: check that the device \
+         under test is still running"
     )]
     LinkLost(String),
     /// The other end of a tunnel does not answer.
     #[error(
-        "nobody at interface {interface} answers for {address}: compare tunnels.{interface}.remote with the \
-         address of what is measured"
+        "nothing on interface {interface} answers for {address}: compare \
+         tunnels.{interface}.remote with the address of the device under test"
     )]
     Neighbor {
         /// The interface.
@@ -88,7 +88,7 @@ pub enum SessionError {
     #[error("the processor's clock cannot be used for latencies: {0}")]
     Clock(#[from] hdrhistogram::CreationError),
     /// The polling thread ended early.
-    #[error("the polling thread ended early: that is an error of the generator, please report it")]
+    #[error("the polling thread ended early: this is a bug in the generator, please report it")]
     Ended,
 }
 

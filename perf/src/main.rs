@@ -32,7 +32,7 @@ struct Cli {
 enum Bench {
     /// The forwarding pipeline in process: cycles per packet by number of MACs and instruction set.
     Fwd {
-        /// Numbers of stations to measure with.
+        /// Numbers of MACs to measure with.
         #[arg(long, value_delimiter = ',', default_value = "1,1000,100000,1000000")]
         macs: Vec<usize>,
         #[command(flatten)]
@@ -43,7 +43,7 @@ enum Bench {
         /// Numbers of VLANs to measure with; each has a bridge and a VNI of its own.
         #[arg(long, value_delimiter = ',', default_value = "1,100,1000,4094")]
         vlans: Vec<u16>,
-        /// Stations in all, or two for each VLAN if that is more.
+        /// Total number of MACs, or two for each VLAN if that is more.
         #[arg(long, default_value_t = 1000)]
         macs: usize,
         #[command(flatten)]
@@ -54,7 +54,7 @@ enum Bench {
         /// Numbers of copies to measure with, at most 200.
         #[arg(long, value_delimiter = ',', default_value = "2,4,8,16,32,64")]
         copies: Vec<u16>,
-        /// Octets of the frames, without frame check sequence, at most 1500.
+        /// Frame size in bytes, without the frame check sequence, at most 1500.
         #[arg(long, value_delimiter = ',', default_value = "60,1500")]
         octets: Vec<usize>,
         #[command(flatten)]
@@ -64,7 +64,7 @@ enum Bench {
     Peers(Peers),
     /// Every row, P1 to P12, into one folder: figures as JSON and CSV, and a report to read in a browser.
     All(All),
-    /// Whether one run of `all` is slower than another: exit code 13 if it is.
+    /// Check whether one run of `all` is slower than another: exit code 13 if it is.
     Compare(Compare),
     /// Instructions per frame by callgrind, held to the budget of the tree: repeatable on a busy machine.
     Instructions(Instructions),
@@ -75,7 +75,7 @@ enum Bench {
 
 #[derive(Debug, Args)]
 struct Peers {
-    /// Numbers of stations to measure with.
+    /// Numbers of MACs to measure with.
     #[arg(long, value_delimiter = ',', default_value = "1,1000,100000,1000000")]
     macs: Vec<u32>,
     /// What the devices do.
@@ -84,13 +84,13 @@ struct Peers {
     /// A program that runs one more device to compare with, such as VPP: see perf/devices/lib.sh.
     #[arg(long, value_name = "PROGRAM")]
     peer: Vec<PathBuf>,
-    /// How often each device has its turn.
+    /// How many turns each device gets.
     #[arg(long, default_value = "5")]
     rounds: NonZeroUsize,
     /// How long each turn sends.
     #[arg(long, default_value_t = 1.5)]
     seconds: f64,
-    /// How many times each frame passes the device, by cables between its ports. With one pass the generator
+    /// How many times each frame passes the device, over links between its ports. With one pass the generator
     /// has more to do than a fast device.
     #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=8))]
     passes: u32,
@@ -113,8 +113,8 @@ struct Peers {
 
 #[derive(Debug, Args)]
 struct Common {
-    /// Only this instruction set: `scalar`, `avx2` or `avx512`. Without, `fwd` takes all that this
-    /// processor has, and the others the best.
+    /// Only this instruction set: `scalar`, `avx2` or `avx512`. By default `fwd` measures all that this
+    /// processor has, and the other commands use the best.
     #[arg(long)]
     kernel: Option<String>,
     /// Runs of each point.

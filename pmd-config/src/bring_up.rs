@@ -58,7 +58,7 @@ pub enum BringUpError {
         source: ClaimError,
     },
     /// A plan names a NUMA node that it has no pool for.
-    #[error("interface {interface}: the plan has no buffers on NUMA {numa}; plan anew")]
+    #[error("interface {interface}: the plan has no buffers on NUMA {numa}; make a new plan")]
     NoPool {
         /// The interface.
         interface: ObjectName,

@@ -53,7 +53,7 @@ pub fn peer_name(path: &str, text: &str) -> Result<Name, BadField> {
 pub fn mac(path: &str, text: &str) -> Result<IndividualMac, BadField> {
     let mac: MacAddr = text.parse().map_err(|why| bad(path, &why))?;
     if mac.is_group() {
-        let why = format!("{mac} is a group address: expected that of one station");
+        let why = format!("{mac} is a group address: expected a unicast MAC address");
         return Err(bad(path, &why));
     }
     mac.try_into().map_err(|why| bad(path, &why))
@@ -111,7 +111,7 @@ mod tests {
         check(port_name("port", "bridges/a"), "port", "is not a name");
         check(mac("mac.mac", "52:54"), "mac.mac", "is not a MAC address");
         check(mac("mac.mac", "ff:ff:ff:ff:ff:ff"), "mac.mac", "is a group address");
-        check(mac("mac.mac", "00:00:00:00:00:00"), "mac.mac", "names no station");
+        check(mac("mac.mac", "00:00:00:00:00:00"), "mac.mac", "is not a unicast MAC address");
         check(ip("host.vtep[0]", "192.0.2"), "host.vtep[0]", "is not an IP address");
         check(vid("mac.vid", 0), "mac.vid", "expected 1 to 4094");
         check(vid("mac.vid", 4095), "mac.vid", "expected 1 to 4094");

@@ -213,9 +213,9 @@ pub fn etag(path: &str, text: &str) -> Result<Option<Etag>, BadField> {
     if text.is_empty() {
         return Ok(None);
     }
-    let why = "expected what this service said before, unchanged";
+    let why = "expected an etag as this service returned it";
     let revision =
-        text.parse().map_err(|_| bad(path, &format!("{} is no etag: {why}", Quoted(text))))?;
+        text.parse().map_err(|_| bad(path, &format!("{} is not an etag: {why}", Quoted(text))))?;
     Ok(Some(Etag(Revision(revision))))
 }
 

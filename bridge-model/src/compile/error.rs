@@ -83,8 +83,8 @@ pub enum Note {
     },
     /// A static MAC is not in force.
     #[error(
-        "{entry} is not in force: {port} is down, nobody within reach forwards its VLAN, or it is \
-         neither on this host nor behind one of its tunnels"
+        "{entry} is not in effect: {port} is down, no reachable host forwards its VLAN, or the \
+         port is neither on this host nor behind one of its tunnels"
     )]
     StaticNotInForce {
         /// The static MAC.
@@ -94,8 +94,8 @@ pub enum Note {
     },
     /// Spanning tree passes, data does not.
     #[error(
-        "gatewayBridges/{gateway_bridge} passes spanning tree frames but no data between its \
-         trunks: the fabric may block a port for a path that does not exist; set `transit: true`"
+        "gatewayBridges/{gateway_bridge} passes BPDUs but no data between its trunks: the fabric \
+         may block a port for a path that does not exist; set `transit: true`"
     )]
     TreeWithoutTransit {
         /// The gateway bridge.
@@ -103,8 +103,8 @@ pub enum Note {
     },
     /// To the fabric's spanning tree this host is no cable.
     #[error(
-        "gatewayBridges/{gateway_bridge} passes data between {trunks} trunks of hosts/{host}: to the fabric's \
-         spanning tree that is a shared medium"
+        "gatewayBridges/{gateway_bridge} passes data between {trunks} trunks of hosts/{host}: the \
+         fabric's spanning tree sees them as a shared medium"
     )]
     SharedMedium {
         /// The gateway bridge.
@@ -116,9 +116,9 @@ pub enum Note {
     },
     /// The fabric's spanning tree sees no path between hosts, and so must not meet two of them.
     #[error(
-        "gatewayBridges/{gateway_bridge} forwards on hosts/{host} alone in mode stp-transparent; {others} \
-         stand by and do not replace it, because there are not three members of a cluster to guard \
-         leases: add a witness, or put the trunks on one host{}",
+        "gatewayBridges/{gateway_bridge} forwards only on hosts/{host} in mode stp-transparent; \
+         {others} stand by but cannot take over, because the cluster has fewer than three \
+         arbiters: add a witness, or put the trunks on one host{}",
         unless_none(.host, .left_out)
     )]
     TreeOnOneHost {
@@ -151,9 +151,9 @@ pub enum Note {
     },
     /// A link is to leave its addresses to the kernel, to which there is no way.
     #[error(
-        "hosts/{host}: the node file of this host has no interface {interface}, the way of underlay \
-         {link} to the kernel: frames for the kernel are dropped, and the gateway itself answers \
-         ARP, neighbour discovery and ping; add {interface} to the node file"
+        "hosts/{host}: the node file of this host has no interface {interface}, which connects \
+         underlay {link} to the kernel: frames for the kernel are dropped, and the gateway itself \
+         answers ARP, neighbour discovery and ping; add {interface} to the node file"
     )]
     KernelMissing {
         /// This host.
@@ -176,8 +176,8 @@ pub enum Note {
     },
     /// There is no way to a peer.
     #[error(
-        "{peer}: no underlay link with carrier and no route leads to {remote}; bring one up, add a route to \
-         hosts/{host}, or an address of that network to a link of its `underlay`"
+        "{peer}: no underlay link with carrier and no route leads to {remote}; bring a link up, \
+         add a route to hosts/{host}, or add an address in that network to a link of its `underlay`"
     )]
     NoRoute {
         /// The host or tunnel.
@@ -189,8 +189,8 @@ pub enum Note {
     },
     /// A bridge is on several hosts but has no number to tunnel by.
     #[error(
-        "bridges/{bridge} has ports here and on {others}, but no VNI, so the hosts' parts of it are \
-         separate; set `vni` on it"
+        "bridges/{bridge} has ports here and on {others}, but no VNI, so it is a separate network \
+         on each host; set `vni` on the bridge"
     )]
     NoVni {
         /// The bridge.
@@ -211,9 +211,9 @@ pub enum Note {
     },
     /// Tunnels of a bridge take less than IPv6 needs.
     #[error(
-        "bridges/{bridge}: a tunnel of it takes packets of {mtu} octets at most, but IPv6 needs 1280: \
-         stations send no smaller ones for being told, so larger IPv6 packets are lost; raise the MTU \
-         of the underlay, of every switch and router between"
+        "bridges/{bridge}: one of its tunnels carries packets of at most {mtu} bytes, but IPv6 \
+         needs 1280: end hosts do not go below that size, so larger IPv6 packets are lost; raise \
+         the MTU of the underlay, including every switch and router on the path"
     )]
     TooNarrowForIpv6 {
         /// The bridge.
@@ -240,7 +240,7 @@ impl fmt::Display for LeftOut<'_> {
         if vids.is_empty() {
             return Ok(());
         }
-        write!(f, "; nobody forwards VLANs {vids}, which no trunk of hosts/{host} carries")
+        write!(f, "; no host forwards VLANs {vids}, which no trunk of hosts/{host} carries")
     }
 }
 

@@ -37,13 +37,13 @@ const BODY_LEN: usize = 74;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unreadable {
     /// Not a probe, or cut short.
-    #[error("not a probe, or cut short")]
+    #[error("not a probe, or truncated")]
     Malformed,
     /// Another version of the format.
     #[error("probe of version {0}, expected 1: finish the upgrade of all members")]
     Version(u8),
     /// Sealed with another key: another cluster's, or forged.
-    #[error("probe with a wrong seal: of another cluster, or forged")]
+    #[error("probe failed authentication: it is from another cluster, or forged")]
     Seal,
 }
 
@@ -105,7 +105,7 @@ impl fmt::Display for Described<'_> {
         };
         match port {
             Some(port) => port.fmt(f)?,
-            None => f.write_str("a port that is gone")?,
+            None => f.write_str("a removed port")?,
         }
         if let Some(vid) = origin.vid {
             write!(f, " VLAN {vid}")?;

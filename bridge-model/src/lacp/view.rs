@@ -57,9 +57,9 @@ impl Hold {
         match self {
             Self::Starting => "this host is not ready to forward yet",
             Self::Draining => "this host is being drained",
-            Self::Minority => "this host is not with the majority of the cluster",
-            Self::UplinkLost => "this host has lost its way to the other hosts",
-            Self::PartnerElsewhere => "the other hosts of the aggregation have another partner",
+            Self::Minority => "this host cannot reach a majority of the cluster",
+            Self::UplinkLost => "this host has lost its underlay path to the other hosts",
+            Self::PartnerElsewhere => "the other hosts of the LAG have a different LACP partner",
         }
     }
 }
@@ -109,15 +109,15 @@ impl fmt::Display for WhyNot {
         match self {
             Self::LinkDown => f.write_str("the link is down"),
             Self::NotHeard => f.write_str("the link has just come up"),
-            Self::Silent => f.write_str("the partner has fallen silent"),
-            Self::NoPartner => f.write_str(
-                "nobody speaks LACP at the other end: configure an aggregation on the switch",
-            ),
+            Self::Silent => f.write_str("the partner has stopped sending LACPDUs"),
+            Self::NoPartner => {
+                f.write_str("no LACP partner answers: configure a LAG on the switch")
+            }
             Self::OwnSystem => {
-                f.write_str("the cable leads back to this aggregation: its own LACP is heard")
+                f.write_str("the link loops back to this LAG: it receives its own LACPDUs")
             }
             Self::OtherPartner { partner } => {
-                write!(f, "it leads to another partner than the others: {partner}")
+                write!(f, "the link has a different partner than the other LAG members: {partner}")
             }
             Self::Held(hold) => f.write_str(hold.text()),
             Self::Spare { max } => write!(f, "standby: {max} other links are used"),
@@ -126,7 +126,7 @@ impl fmt::Display for WhyNot {
                 write!(f, "{have} {links} can be used, {need} are required")
             }
             Self::Joining => f.write_str("waiting for other links to join"),
-            Self::NotMatched => f.write_str("the partner does not hear us"),
+            Self::NotMatched => f.write_str("the partner does not receive our LACPDUs"),
             Self::PartnerNotInSync => f.write_str("the partner keeps the link out of sync"),
         }
     }

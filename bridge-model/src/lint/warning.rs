@@ -25,7 +25,7 @@ pub enum Problem {
     BridgeUnused,
     #[error("only one port, VLAN link or tunnel leads into it, so no frame can leave it")]
     BridgeDeadEnd,
-    #[error("it has no trunk, so none of its VLANs reaches a wire")]
+    #[error("it has no trunk, so none of its VLANs reaches the physical network")]
     NoTrunk,
     #[error("it is bound to no interface")]
     TrunkUnbound,
@@ -41,11 +41,11 @@ pub enum Problem {
     NoVni(Name, Name),
     #[error("it has ports on {0} and {1}, which are in no tunnel zone together")]
     NoCommonZone(Name, Name),
-    #[error("it is in a tunnel zone, but has no underlay link to send by")]
+    #[error("it is in a tunnel zone, but has no underlay link to send on")]
     NoUnderlay,
     #[error("it has no host")]
     ZoneEmpty,
-    #[error("it has one host only and no foreign endpoint")]
+    #[error("it has only one host and no external VTEP")]
     ZoneOfOne,
     #[error("it carries no bridge")]
     TunnelUnused,
@@ -72,7 +72,7 @@ impl Problem {
             Self::NoCommonZone(..) => "have ports on hosts that share no tunnel zone",
             Self::NoUnderlay => "are in a tunnel zone without an underlay link",
             Self::ZoneEmpty => "have no host",
-            Self::ZoneOfOne => "have one host only",
+            Self::ZoneOfOne => "have only one host",
             Self::TunnelUnused => "carry no bridge",
         }
     }
@@ -101,7 +101,7 @@ impl Warning {
                 "add an access port or a VLAN link, or remove the bridge"
             }
             Problem::NoTrunk => "add a trunk that names it as `gatewayBridge`",
-            Problem::LagEmpty => "add `members` to the lag",
+            Problem::LagEmpty => "add `members` to the LAG",
             Problem::NothingAllowed => {
                 "list VIDs in `allowed`, or leave the key out to allow every linked VLAN"
             }

@@ -197,7 +197,7 @@ pub enum Refusal {
     #[error("{}", limits(.0))]
     Limits(Vec<TopologyError>),
     /// The site is at another revision.
-    #[error("the site is at revision {actual}, not at {expected}: read it again, then repeat")]
+    #[error("the site is at revision {actual}, not at {expected}: read it again, then retry")]
     RevisionMismatch {
         /// Asked for.
         expected: Revision,
@@ -205,7 +205,7 @@ pub enum Refusal {
         actual: Revision,
     },
     /// The object has changed.
-    #[error("{object} has changed since it was read: read it again, then repeat")]
+    #[error("{object} has changed since it was read: read it again, then retry")]
     EtagMismatch {
         /// Which.
         object: ObjectRef,
@@ -225,16 +225,20 @@ pub enum Refusal {
     #[error("the request with the id {0:?} was refused before: to try again, use a new id")]
     RequestRefused(String),
     /// Another change is on trial.
-    #[error("revision {} is on trial: confirm it (sluice confirm) or undo it (sluice rollback) first", .0.revision)]
+    #[error("revision {} is awaiting confirmation: confirm it (sluice confirm) or roll it back (sluice rollback) first", .0.revision)]
     TrialPending(Trial),
     /// That change is not on trial.
-    #[error("revision {0} is not on trial: it was confirmed, undone, or never on trial")]
+    #[error(
+        "revision {0} is not awaiting confirmation: it was confirmed, rolled back, or not a commit-confirmed change"
+    )]
     NothingOnTrial(Revision),
     /// The trial is not over.
-    #[error("the trial of revision {} is not over", .0.revision)]
+    #[error("the confirmation timeout of revision {} has not expired", .0.revision)]
     TrialNotOver(Trial),
     /// The revision is not in the history.
-    #[error("revision {revision} is not in the history, which has those from {oldest} to {newest}")]
+    #[error(
+        "revision {revision} is not in the history, which holds revisions {oldest} to {newest}"
+    )]
     RevisionUnknown {
         /// Asked for.
         revision: Revision,
@@ -258,7 +262,7 @@ pub enum Refusal {
     #[error("{0} is the only voter: removing it would end the cluster")]
     LastVoter(Name),
     /// The token is not good for this.
-    #[error("the token is {0}: have a member make another (sluice cluster token)")]
+    #[error("the token is {0}: create a new one on a member (sluice cluster token)")]
     Token(BadToken),
     /// A token has this name.
     #[error("there is a token {0:?} already: choose another name")]

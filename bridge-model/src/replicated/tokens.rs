@@ -62,7 +62,7 @@ pub enum BadToken {
     #[error("expired")]
     Expired,
     /// It has another purpose.
-    #[error("for something else")]
+    #[error("meant for another purpose")]
     OtherPurpose,
 }
 

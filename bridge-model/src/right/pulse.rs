@@ -106,13 +106,15 @@ impl fmt::Debug for PulseKey {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Unreadable {
     /// Not even the beginning fits, or lengths disagree.
-    #[error("not a pulse, or cut short")]
+    #[error("not a heartbeat, or truncated")]
     Malformed,
     /// Another version of the format.
-    #[error("pulse of version {0}, expected 2 or 3: finish the upgrade of all members")]
+    #[error("heartbeat of version {0}, expected 2 or 3: finish the upgrade of all members")]
     Version(u8),
     /// Sealed with another key, or changed under way.
-    #[error("pulse with a wrong seal: from another cluster, or changed under way")]
+    #[error(
+        "heartbeat failed authentication: it is from another cluster, or was altered in transit"
+    )]
     Seal,
 }
 

@@ -19,7 +19,8 @@ pub struct GuardSet(BTreeSet<NodeId>);
 /// So many members cannot guard.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 #[error(
-    "{count} guards: expected 3 or 5, gateways and witnesses; add a witness with `sluice cluster token --join witness`"
+    "{count} arbiters: expected 3 or 5 (gateways and witnesses); add a witness with `sluice \
+     cluster token --join witness`"
 )]
 pub struct InvalidGuards {
     /// How many there are.
@@ -103,7 +104,9 @@ const NO_LINE: u8 = u8::MAX;
 
 /// A segment has more different lines than a table holds.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{count} pairs of designated and backup host on one segment: expected 255 at most")]
+#[error(
+    "{count} pairs of designated and backup forwarder on one Ethernet segment: expected at most 255"
+)]
 pub struct TooManyLines {
     /// How many there are.
     pub count: usize,

@@ -175,7 +175,7 @@ fn duplicate_message(reference: &ObjectRef, other: &Node) -> String {
             "{reference}: this VLAN is already linked to bridges/{bridge}; a second link would be \
              a loop"
         ),
-        None => format!("{reference} stands here a second time"),
+        None => format!("{reference} is defined twice"),
     }
 }
 
@@ -328,7 +328,7 @@ fn trunk(o: &mut Object<'_, '_>) -> Option<(Name, TrunkPort)> {
     let binding = optional_binding(o);
     let lag = o.optional("lag", values::name);
     if binding.is_some() && lag.is_some() {
-        o.refuse("lag", "a trunk is bound to an interface or to a lag", "remove one of the two");
+        o.refuse("lag", "a trunk is bound to an interface or to a LAG", "remove one of the two");
     }
     let attachment = lag.map(Attachment::Lag).or(binding.map(Attachment::Interface));
     let allowed = o.optional("allowed", values::vids);

@@ -89,7 +89,7 @@ fn route(errors: &mut Errors, node: &Node) -> Option<Route> {
 
 /// An address with the prefix of its link: `192.0.2.1/24`.
 fn prefix(errors: &mut Errors, node: &Node) -> Option<IpNet> {
-    let expected = "an address with the length of its prefix";
+    let expected = "an address with a prefix length";
     let text = values::scalar(errors, node, expected)?;
     text.trim().parse().ok().or_else(|| {
         let message = format!("{} is not {expected}", Quoted(text));
@@ -109,7 +109,8 @@ fn destination(errors: &mut Errors, node: &Node) -> Option<IpNet> {
     if net.trunc() == net {
         return Some(net);
     }
-    let message = format!("{net} has bits behind its prefix of length {}", net.prefix_len());
+    let message =
+        format!("{net} has host bits set beyond its prefix length of {}", net.prefix_len());
     values::refuse(errors, node, message, &format!("write {}", net.trunc()))
 }
 
@@ -195,7 +196,7 @@ fn udp_port(errors: &mut Errors, node: &Node) -> Option<u16> {
     let port = u16::try_from(raw).ok();
     port.filter(|port| TunnelZone::is_vxlan_port(*port)).or_else(|| {
         let message = format!("{raw} is not a UDP port that VXLAN can use");
-        let help = "write 1 to 65535, but not 3784 or 4784, which are BFD's; the default is 4789";
+        let help = "write 1 to 65535, but not 3784 or 4784, which BFD uses; the default is 4789";
         values::refuse(errors, node, message, help)
     })
 }
@@ -251,7 +252,7 @@ fn interval(errors: &mut Errors, node: &Node) -> Option<Duration> {
     if (BfdTimers::MIN_INTERVAL..=BfdTimers::MAX_INTERVAL).contains(&interval) {
         return Some(interval);
     }
-    let message = format!("{interval:?} is not an interval of BFD");
+    let message = format!("{interval:?} is not a valid BFD interval");
     values::refuse(errors, node, message, "choose 10ms to 60s; the default is 100ms")
 }
 

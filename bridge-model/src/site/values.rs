@@ -129,14 +129,19 @@ pub(super) fn address(errors: &mut Errors, node: &Node) -> Option<IpAddr> {
 }
 
 pub(super) fn mac(errors: &mut Errors, node: &Node) -> Option<MacAddr> {
-    parsed(errors, node, ("a MAC address", "write six octets such as 52:54:00:12:34:56"))
+    parsed(errors, node, ("a MAC address", "write six bytes such as 52:54:00:12:34:56"))
 }
 
 pub(super) fn station(errors: &mut Errors, node: &Node) -> Option<IndividualMac> {
     let mac = mac(errors, node)?;
     IndividualMac::try_from(mac).ok().or_else(|| {
-        let message = format!("{mac} names no station");
-        refuse(errors, node, message, "a station's first octet is even and not all octets are zero")
+        let message = format!("{mac} is not a unicast MAC address");
+        refuse(
+            errors,
+            node,
+            message,
+            "the first byte of a unicast address is even, and the address is not all zeros",
+        )
     })
 }
 

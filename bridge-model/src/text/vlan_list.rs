@@ -22,7 +22,7 @@ pub enum InvalidVlanList {
     #[error("the VLAN list is blank: write `all` or `none`")]
     Blank,
     /// One of its items is wrong.
-    #[error("{} is not a VLAN id from 1 to 4094, or a rising range of them", Quoted(.0))]
+    #[error("{} is not a VLAN id from 1 to 4094, or an ascending range of them", Quoted(.0))]
     Item(String),
 }
 

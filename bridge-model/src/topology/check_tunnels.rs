@@ -140,7 +140,7 @@ fn check_ranges(zone: &TunnelZone, errors: &mut Errors) {
         errors.push(OverlayError::OutOfRange { object, spot, value, expected }.into());
     };
     if !TunnelZone::is_vxlan_port(zone.udp_port) {
-        let expected = "1 to 65535, but not 3784 or 4784, which are BFD's; the default is 4789";
+        let expected = "1 to 65535, but not 3784 or 4784, which BFD uses; the default is 4789";
         refuse("udpPort", zone.udp_port.to_string(), expected);
     }
     if !zone.dscp.is_in_range() {

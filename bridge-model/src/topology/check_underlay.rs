@@ -153,7 +153,7 @@ fn check_routes(host: &Host, errors: &mut Errors) {
                     object: object(),
                     spot: Spot::route(index, "to"),
                     value: route.to.to_string(),
-                    expected: "a prefix without bits behind its length, such as 198.51.100.0/24",
+                    expected: "a prefix without host bits, such as 198.51.100.0/24",
                 }
                 .into(),
             );

@@ -37,7 +37,7 @@ pub enum TopologyError {
         other: ObjectRef,
     },
     /// Two bridges share a VNI.
-    #[error("{object}: VNI {vni} is already the number of {other}")]
+    #[error("{object}: VNI {vni} is already used by {other}")]
     VniTaken {
         /// The bridge at fault.
         object: ObjectRef,
@@ -121,7 +121,7 @@ pub enum TopologyError {
         vid: VlanId,
     },
     /// A trunk of an `mlag` gateway bridge is not on a lag.
-    #[error("{object}: {gateway} is in mode mlag, whose trunks are bound to a lag")]
+    #[error("{object}: {gateway} is in mode mlag, whose trunks must be bound to a LAG")]
     MlagNeedsLag {
         /// The trunk.
         object: ObjectRef,
@@ -129,7 +129,7 @@ pub enum TopologyError {
         gateway: ObjectRef,
     },
     /// Links of several hosts in one aggregation, where nobody takes care of what returns.
-    #[error("{object}: its lag has members on several hosts, and {gateway} is not in mode mlag")]
+    #[error("{object}: its LAG has members on several hosts, and {gateway} is not in mode mlag")]
     LagNeedsMlag {
         /// The trunk.
         object: ObjectRef,
@@ -147,7 +147,7 @@ pub enum TopologyError {
         other: ObjectRef,
     },
     /// An aggregation over more hosts than port numbers tell apart.
-    #[error("{object}: its members are on {count} hosts, and there can be {limit}")]
+    #[error("{object}: its LAG members are on {count} hosts, and the limit is {limit}")]
     LagTooWide {
         /// The lag.
         object: ObjectRef,
@@ -189,7 +189,7 @@ pub enum TopologyError {
         address: MacAddr,
     },
     /// A policy for an address whose fate is fixed.
-    #[error("{object}: the fate of {address} is not a matter of policy")]
+    #[error("{object}: the handling of {address} cannot be configured")]
     NoPolicyAddress {
         /// The gateway bridge.
         object: ObjectRef,
@@ -223,9 +223,7 @@ pub enum TopologyError {
         vid: VlanId,
     },
     /// A payload VID on a bridge that is not transparent.
-    #[error(
-        "{object}: only a transparent bridge tells stations apart by the VLAN of their payload"
-    )]
+    #[error("{object}: only a transparent bridge tells MACs apart by the VLAN of their payload")]
     NoPayloadVid {
         /// The static MAC.
         object: ObjectRef,
@@ -407,11 +405,10 @@ impl TopologyError {
             Self::Missing { object, target, .. } => {
                 format!("add {target}, or remove {object} as well")
             }
-            Self::InUse { .. } => "delete that first, or both in one go".to_owned(),
+            Self::InUse { .. } => "delete that object first, or both in one change".to_owned(),
             Self::PortNameTaken { .. } => {
-                "rename one of the two: trunks, access ports and tunnels \
-                are named in one space, and so are tunnels and hosts, so that a name says which \
-                port is meant"
+                "rename one of the two: trunks, access ports and tunnels share one namespace, and \
+                 so do tunnels and hosts, so that a name identifies one port"
                     .to_owned()
             }
             Self::VniTaken { object, .. } => format!("give {object} another vni"),
@@ -427,7 +424,7 @@ impl TopologyError {
             Self::InterfaceTaken { other, .. } => {
                 format!("bind it to another interface, or remove {other}")
             }
-            Self::LagTaken { other, .. } => format!("use another lag, or remove {other}"),
+            Self::LagTaken { other, .. } => format!("use another LAG, or remove {other}"),
             Self::UntaggedTaken { other, .. } => {
                 format!("bind the access port elsewhere, or remove `native` from {other}")
             }
@@ -438,12 +435,14 @@ impl TopologyError {
                 format!("set `lag` on the trunk, or choose another mode for {gateway}")
             }
             Self::LagNeedsMlag { gateway, .. } => {
-                format!("set `mode: mlag` on {gateway}, or keep the members of one host")
+                format!("set `mode: mlag` on {gateway}, or keep all LAG members on one host")
             }
             Self::MlagVidTwice { vid, other, .. } => {
                 format!("leave {vid} out of `allowed` here or on {other}")
             }
-            Self::LagTooWide { limit, .. } => format!("keep the members of {limit} hosts"),
+            Self::LagTooWide { limit, .. } => {
+                format!("keep the LAG members on at most {limit} hosts")
+            }
             Self::LagTooNarrow { count, .. } => {
                 format!("lower `minLinks` to {count} at most, or name more `members`")
             }
@@ -451,13 +450,15 @@ impl TopologyError {
                 format!("link another bridge, or remove `transparent` from {bridge}")
             }
             Self::TransitNeedsMode { .. } | Self::PassNeedsMode { .. } => {
-                "set `mode: stp-transparent`: in the other modes the trunks lead to one segment, \
-                 and a frame must not return to its segment"
+                "set `mode: stp-transparent`: in the other modes the trunks lead to one Ethernet \
+                 segment, and a frame must not return to the segment that it came from"
                     .to_owned()
             }
-            Self::NoPolicyAddress { .. } => "a policy can be set for 01:80:c2:00:00:03 to :07, \
-                :09 to :0d, :0f and :20 to :2f; all others have a fixed fate"
-                .to_owned(),
+            Self::NoPolicyAddress { .. } => {
+                "a policy can be set for 01:80:c2:00:00:03 to :07, :09 \
+                to :0d, :0f and :20 to :2f; the handling of all others is fixed"
+                    .to_owned()
+            }
             Self::StaticElsewhere { object, .. } => {
                 format!(
                     "name an access port of the bridge of {object}, or a trunk or tunnel that \

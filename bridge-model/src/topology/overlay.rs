@@ -118,7 +118,7 @@ pub fn unfit_for_host(address: &IpAddr) -> Option<&'static str> {
     };
     unfit_for_station(*address)
         .or_else(|| {
-            is_local.then_some("it is a link-local address, which says nothing without its link")
+            is_local.then_some("it is a link-local address, which is valid on one link only")
         })
         .or_else(|| is_mapped.then_some("it is an IPv4 address in IPv6 notation"))
 }
@@ -131,7 +131,7 @@ pub fn unfit_for_link(address: &IpNet) -> Option<&'static str> {
     let is_broadcast =
         host_bits > 1 && address.addr().is_ipv4() && address.addr() == address.broadcast();
     unfit_for_host(&address.addr())
-        .or_else(|| is_network.then_some("it is the address of the prefix itself"))
+        .or_else(|| is_network.then_some("it is the network address of its prefix"))
         .or_else(|| is_broadcast.then_some("it is the broadcast address of its prefix"))
 }
 

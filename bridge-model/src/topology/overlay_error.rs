@@ -396,11 +396,9 @@ impl OverlayError {
     pub fn help(&self) -> String {
         match self {
             Self::OutOfRange { expected, .. } => format!("choose {expected}"),
-            Self::NotAHostAddress { .. } => {
-                "write the address by which this one machine is reached".to_owned()
-            }
+            Self::NotAHostAddress { .. } => "write the unicast address of that machine".to_owned(),
             Self::AddressTaken { object, address, .. } => {
-                format!("give {object} another address than {address}")
+                format!("give {object} an address other than {address}")
             }
             Self::ListedTwice { .. } => "remove one of the two".to_owned(),
             Self::UnderlayTwice { .. } => "write one link with the addresses of both".to_owned(),

@@ -70,7 +70,7 @@ impl fmt::Debug for MacAddr {
 
 /// The text is not a MAC address.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{} is not a MAC address: expected six hexadecimal octets such as 52:54:00:12:34:56", Quoted(.text))]
+#[error("{} is not a MAC address: expected six hexadecimal bytes such as 52:54:00:12:34:56", Quoted(.text))]
 pub struct ParseMacError {
     /// What was read.
     pub text: String,
@@ -118,7 +118,7 @@ pub struct IndividualMac(MacAddr);
 
 /// The address is a group address or all-zero, so no station can own it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("{mac} names no station: expected an individual address (first octet even, not all zero)")]
+#[error("{mac} is not a unicast MAC address: expected an even first byte, and not all zeros")]
 pub struct NotIndividual {
     /// The refused address.
     pub mac: MacAddr,

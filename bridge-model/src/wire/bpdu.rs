@@ -78,13 +78,13 @@ pub struct Bpdu {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum BpduError {
     /// The destination is none of spanning tree.
-    #[error("the destination is no spanning tree address")]
+    #[error("the destination is not a spanning tree address")]
     Destination,
     /// The LLC header is missing or another one.
     #[error("no spanning tree LLC or SNAP header after the addresses")]
     Llc,
     /// It ends too early.
-    #[error("the message of {len} octets ends too early")]
+    #[error("the BPDU of {len} bytes is truncated")]
     Truncated {
         /// Octets of the message.
         len: usize,

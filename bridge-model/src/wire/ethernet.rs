@@ -22,7 +22,7 @@ pub const MAX_TAGS: usize = 2;
 
 /// The frame is too short for its header or for a tag that it announces.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("the frame of {len} octets is shorter than its Ethernet header and tags")]
+#[error("the frame of {len} bytes is shorter than its Ethernet header and tags")]
 pub struct Truncated {
     /// Octets in the frame.
     pub len: usize,

@@ -42,12 +42,12 @@ pub fn unfit_for_station(address: IpAddr) -> Option<&'static str> {
         Some("it is a loopback address, which never leaves a host")
     } else if address.is_unspecified() || first == 0 {
         // RFC 1122 section 3.2.1.3: net 0 is "this network".
-        Some("it stands for no host")
+        Some("it does not identify a host")
     } else if address == IpAddr::V4(Ipv4Addr::BROADCAST) {
         Some("it is the broadcast address")
     } else if first >= 240 {
         // RFC 1112 section 4.
-        Some("it is of class E, which is reserved")
+        Some("it is a reserved class E address")
     } else {
         None
     }
@@ -62,7 +62,7 @@ pub fn is_station(address: IpAddr) -> bool {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum IpError {
     /// Too short, wrong version, or a length that cannot be.
-    #[error("the IP header is broken")]
+    #[error("the IP header is malformed")]
     Header,
     /// The checksum of the IPv4 header is wrong.
     #[error("the checksum of the IPv4 header is wrong")]

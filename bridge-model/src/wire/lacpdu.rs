@@ -321,7 +321,7 @@ pub enum SlowPdu {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum SlowError {
     /// Another destination or `EtherType`, or a tag with a VID.
-    #[error("not a slow protocol: other destination, other EtherType, or in a VLAN")]
+    #[error("not a slow protocol: wrong destination, wrong EtherType, or VLAN-tagged")]
     Unaddressed,
     /// Ethernet OAM, which is not spoken here.
     #[error("Ethernet OAM, which is not in use")]
@@ -333,7 +333,7 @@ pub enum SlowError {
         subtype: u8,
     },
     /// Fewer than [`PAYLOAD_LEN`] octets.
-    #[error("{len} octets, expected at least {PAYLOAD_LEN}")]
+    #[error("{len} bytes, expected at least {PAYLOAD_LEN}")]
     TooShort {
         /// Octets behind the header.
         len: usize,

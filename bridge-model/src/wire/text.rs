@@ -69,7 +69,7 @@ pub fn describe(frame: &[u8]) -> String {
 }
 
 fn headless(frame: &[u8]) -> String {
-    let mut line = format!("{} octets, no Ethernet header", frame.len());
+    let mut line = format!("{} bytes, no Ethernet header", frame.len());
     if !frame.is_empty() {
         line.push(':');
     }

@@ -68,7 +68,7 @@ impl Mark {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TunnelError {
     /// Truncated, a flag that is required is missing, or one is set that is not known.
-    #[error("the tunnel header is broken")]
+    #[error("the tunnel header is malformed")]
     Header,
     /// The checksum of GRE is wrong.
     #[error("the GRE checksum is wrong")]

@@ -120,8 +120,8 @@ fn notes_tell_of_what_waits() {
         waiting,
         [
             "accessPorts/p3 waits: the node file of this host has no interface vm3",
-            "bridges/web has ports here and on hosts/other, but no VNI, so the hosts' parts of it \
-             are separate; set `vni` on it",
+            "bridges/web has ports here and on hosts/other, but no VNI, so it is a separate \
+             network on each host; set `vni` on the bridge",
         ]
     );
     let unknown = notes("bridges: [{name: b}]", &[], &mut numbering);
@@ -132,7 +132,7 @@ fn notes_tell_of_what_waits() {
     );
     let remarks = notes(&stp, &["eth1", "vm1", "vm2", "vm3", "vm9"], &mut numbering);
     assert_eq!(remarks.len(), 3, "{remarks:?}");
-    assert!(remarks[1].contains("passes spanning tree frames but no data"), "{remarks:?}");
+    assert!(remarks[1].contains("passes BPDUs but no data"), "{remarks:?}");
     assert!(remarks[2].contains("native VLAN 9 has no VLAN link"), "{remarks:?}");
 }
 

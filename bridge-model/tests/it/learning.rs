@@ -127,7 +127,10 @@ fn section_4_a_static_entry_is_in_force_while_its_port_can_be_used() {
     view.interfaces[1].link = Link::Down;
     w.reconfigure(w.topology.clone(), view);
     let notes: Vec<String> = w.machine.compiled.notes.iter().map(ToString::to_string).collect();
-    assert!(notes[0].contains("staticMacs/web/02:00:00:00:00:41 is not in force: p1"), "{notes:?}");
+    assert!(
+        notes[0].contains("staticMacs/web/02:00:00:00:00:41 is not in effect: p1"),
+        "{notes:?}"
+    );
     check(&mut w, &[("vm2", frame("B", "A"), "eth1[10]")]);
 }
 

@@ -216,7 +216,8 @@ fn a_change_that_breaks_a_limit_is_refused_with_every_error() {
     assert_eq!(objects, ["vlanLinks/gw/11", "vlanLinks/gx/12"]);
     cluster.change(vec![put(link("gw", 10, "web"))]);
     let refusal = cluster.refused(change(vec![remove(Kind::Bridge, "web")]));
-    let expected = "bridges/web: in use by vlanLinks/gw/10; delete that first, or both in one go";
+    let expected =
+        "bridges/web: in use by vlanLinks/gw/10; delete that object first, or both in one change";
     assert_eq!(refusal.to_string(), expected);
 }
 

@@ -434,15 +434,15 @@ fn every_reason_is_told_in_words() {
     assert_eq!(text(&bench), "the link is down");
     bench.link(0, Link::Up);
     bench.run(4 * S);
-    assert!(text(&bench).starts_with("nobody speaks LACP at the other end: "));
+    assert!(text(&bench).starts_with("no LACP partner answers: "));
     bench.link(1, Link::Up);
     bench.hears(1, P(), 0x0f);
     bench.hears(0, Partner::new(8), 0x0f);
     assert_eq!(
         text(&bench),
-        "it leads to another partner than the others: 02:67:00:00:00:08 (priority 100, key 7)"
+        "the link has a different partner than the other LAG members: 02:67:00:00:00:08 (priority 100, key 7)"
     );
     bench.event(Event::HoldHost(Some(Hold::UplinkLost)));
     let held = bench.station.why_not(1).unwrap().to_string();
-    assert_eq!(held, "this host has lost its way to the other hosts");
+    assert_eq!(held, "this host has lost its underlay path to the other hosts");
 }

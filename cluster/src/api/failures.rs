@@ -30,8 +30,10 @@ pub(super) fn older_file(began: Revision) -> Failure {
     Failure::new(
         ErrorReason::RevisionMismatch,
         format!(
-            "the site file was edited from revision {began}, and others have changed the site since: loading it would undo that. \
-             `sluice diff -f FILE` shows what differs; make the edit in a new copy, or load the file as it is by `sluice apply --prune -f FILE`"
+            "the site file was edited from revision {began}, and the site has changed since: \
+             loading the file would undo those changes. `sluice diff -f FILE` shows the \
+             differences; redo the edit in a fresh copy, or load the file as it is with `sluice \
+             apply --prune -f FILE`"
         ),
     )
 }
@@ -41,7 +43,8 @@ pub(super) fn nothing_on_trial(remedy: &str) -> Failure {
     Failure::new(
         ErrorReason::NothingToConfirm,
         format!(
-            "no change is on trial: it was confirmed, undone, or applied without a time to confirm: {remedy}"
+            "no change is awaiting confirmation: it was confirmed, rolled back, or applied without \
+             a confirmation timeout: {remedy}"
         ),
     )
 }

@@ -5,7 +5,7 @@ use proto::field::bad;
 
 /// The token was not given by this listing.
 fn foreign_token() -> BadField {
-    bad("page_token", &"it belongs to another listing: repeat the request that gave it")
+    bad("page_token", &"it belongs to another listing: repeat the request that returned it")
 }
 
 /// What stands before the key in a token, so that a token of another listing is refused.

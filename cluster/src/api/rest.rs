@@ -92,7 +92,7 @@ async fn require_utf8_path(
 }
 
 async fn wrong_method(request: HttpRequest) -> Response {
-    let message = format!("{} is not for {}", request.method(), request.uri().path());
+    let message = format!("{} is not allowed on {}", request.method(), request.uri().path());
     read_to_end(request.into_body()).await;
     let mut response = error(&Status::unimplemented(message));
     *response.status_mut() = StatusCode::METHOD_NOT_ALLOWED;
@@ -228,7 +228,7 @@ fn kind(collection: &str) -> Result<i32, Status> {
     let kind = Kind::from_collection(collection).ok_or_else(|| {
         let known: Vec<_> = Kind::ALL.iter().map(|kind| kind.collection()).collect();
         let known = known.join(", ");
-        Status::not_found(format!("{collection:?} is no collection: expected one of {known}"))
+        Status::not_found(format!("{collection:?} is not a collection: expected one of {known}"))
     })?;
     Ok(i32::from(match kind {
         Kind::Host => R::Host,
@@ -313,7 +313,7 @@ async fn create(
             let is_elsewhere = !resource.name.is_empty()
                 && resource.name.split_once('/').is_none_or(|(found, _)| found != collection);
             if is_elsewhere {
-                let why = format!("{:?} does not belong into {collection}", resource.name);
+                let why = format!("{:?} does not belong in {collection}", resource.name);
                 return Err(bad("resource.name", &why).into());
             }
             let request = v1::CreateResourceRequest {

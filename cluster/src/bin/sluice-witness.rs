@@ -39,16 +39,16 @@ const LOGGED: &str = "info,openraft=error,openraft::replication=off";
 #[derive(Debug, Parser)]
 #[command(version)]
 struct Arguments {
-    /// Name of this member, unlike that of any other.
+    /// Name of this member, unique in the cluster.
     #[arg(long)]
     name: Name,
     /// Directory for the store, keys and the audit log.
     #[arg(long, value_name = "DIR", default_value = "/var/lib/sluice-witness")]
     state: PathBuf,
-    /// Where to listen for members.
+    /// Address to listen on for other members.
     #[arg(long, value_name = "ADDRESS:PORT")]
     listen: SocketAddr,
-    /// Where members reach this host, if that is not the address listened at.
+    /// Address at which other members reach this host, if it differs from --listen.
     #[arg(long, value_name = "HOST:PORT")]
     advertise: Option<String>,
     /// Local socket of the API.
@@ -87,7 +87,7 @@ fn start_logging() {
 fn run(arguments: Arguments) -> Result<(), String> {
     if arguments.listen.ip().is_unspecified() && arguments.advertise.is_none() {
         return Err(format!(
-            "--listen {}: members cannot reach that address: say where they can with --advertise HOST:PORT",
+            "--listen {}: members cannot reach that address: give a reachable one with --advertise HOST:PORT",
             arguments.listen
         ));
     }
@@ -152,7 +152,7 @@ fn local_socket(path: &Path) -> io::Result<UnixListener> {
         std::fs::create_dir_all(parent)?;
     }
     if UnixStream::connect(path).is_ok() {
-        return Err(io::Error::new(io::ErrorKind::AddrInUse, "another process serves there"));
+        return Err(io::Error::new(io::ErrorKind::AddrInUse, "another process is listening there"));
     }
     match std::fs::remove_file(path) {
         Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),

@@ -107,7 +107,7 @@ pub(super) async fn create_token(
             let state = shared.state();
             let (addresses, authority) = (join_addresses(shared, &state), pin(&trust, &state)?);
             let token = JoinToken::generate(addresses, authority).map_err(|error| {
-                Failure::new(ErrorReason::NoPeerAddress, format!("no token can be made: {error}"))
+                Failure::new(ErrorReason::NoPeerAddress, format!("cannot create a token: {error}"))
             })?;
             (token.secret.digest(), token.text())
         }
@@ -185,9 +185,9 @@ pub(super) async fn remove(
     remaining.insert(
         0,
         format!(
-            "{name} is no member any more: its certificate is refused, and its number {} is never used \
-             again. Until it is stopped or joins again it forwards no VLAN that needs a lease, and all \
-             else by the site that it knew",
+            "{name} is no longer a member: its certificate is refused, and its number {} is never \
+             reused. Until it is stopped or joins again, it forwards no VLAN that needs a lease, \
+             and forwards everything else according to the last site that it knew",
             member.id
         ),
     );
@@ -223,7 +223,10 @@ pub(super) async fn transfer(shared: &Arc<Shared>, to: Option<&Name>) -> Result<
     let leader = node.transfer(to).await?;
     let member = node.state().members.get(leader).map(|member| member.name.clone());
     member.ok_or_else(|| {
-        Failure::new(ErrorReason::NoLeader, format!("member {leader} leads and has left"))
+        Failure::new(
+            ErrorReason::NoLeader,
+            format!("member {leader} is the leader but has left the cluster"),
+        )
     })
 }
 
@@ -292,8 +295,8 @@ pub(super) fn no_peer_address() -> Failure {
     let address = own_address().map(|ip| SocketAddr::new(ip, USUAL_PORT).to_string());
     let address = address.unwrap_or_else(|| format!("ADDRESS:{USUAL_PORT}"));
     let message = format!(
-        "the node file does not say where members reach this host: add the section `[cluster]` with \
-         `listen = \"{address}\"` to it, or another address that they share, and restart"
+        "the node file does not say where members reach this host: add the section `[cluster]` \
+         with `listen = \"{address}\"` to it, or another address that they can reach, and restart"
     );
     Failure::new(ErrorReason::NoPeerAddress, message)
 }

@@ -148,7 +148,7 @@ impl Admission {
         let proposed = node.propose(action, author, None).await?;
         match proposed.answer {
             Answer::Numbered(id) => Ok(Member { id, ..member }),
-            other => Err(internal(&format!("it was answered with {other:?}"))),
+            other => Err(internal(&format!("unexpected answer {other:?}"))),
         }
     }
 }
@@ -166,7 +166,8 @@ fn candidate(request: &cluster::JoinRequest, certificate: &[u8]) -> Result<Membe
         || address.len() > ADDRESS_LIMIT
         || !address.bytes().all(|octet| octet.is_ascii_graphic())
     {
-        let why = format!("{address:?} is not where members can reach it: expected host:port");
+        let why =
+            format!("{address:?} is not an address that members can reach: expected host:port");
         return Err(bad("address", why));
     }
     let key = key_digest(certificate).map_err(|error| bad("csr", error.to_string()))?;
@@ -216,7 +217,7 @@ async fn sign(
 fn judge(token: Option<&Token>, now: WallTime) -> Result<MemberRole, Failure> {
     let token = token.ok_or_else(|| token_invalid("it is unknown, used up or revoked"))?;
     if token.expires <= now {
-        return Err(token_invalid("it is expired"));
+        return Err(token_invalid("it has expired"));
     }
     match token.purpose {
         Purpose::Join(role) => Ok(role),
@@ -260,7 +261,7 @@ fn internal(why: &str) -> Failure {
 /// The token is not good, and what to do.
 pub(super) fn token_invalid(why: &str) -> Failure {
     let message = format!(
-        "the token cannot be used: {why}. Have a member make another (sluice cluster token)"
+        "the token cannot be used: {why}. Create a new one on a member (sluice cluster token)"
     );
     Failure::new(ErrorReason::TokenInvalid, message)
 }
@@ -269,7 +270,7 @@ pub(super) fn token_invalid(why: &str) -> Failure {
 pub(super) fn not_initialised() -> Failure {
     Failure::new(
         ErrorReason::NotInitialised,
-        "this cluster has no keys and certificates yet: `sluice cluster init` makes them",
+        "this cluster has no keys and certificates yet: `sluice cluster init` creates them",
     )
 }
 
@@ -278,10 +279,8 @@ pub(super) fn elsewhere(state: &Replicated, what: &str) -> Failure {
     let holders = state.members.iter().filter(|member| member.role != MemberRole::Host);
     let holders: Vec<_> =
         holders.map(|member| format!("{} ({})", member.name, member.address)).collect();
-    let message = format!(
-        "this host does not hold the keys that it takes to {what}: ask {}",
-        holders.join(" or ")
-    );
+    let message =
+        format!("this host does not hold the keys needed to {what}: ask {}", holders.join(" or "));
     Failure::new(ErrorReason::NotInitialised, message)
 }
 

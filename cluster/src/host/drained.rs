@@ -36,8 +36,8 @@ pub(super) async fn run(node: Node, me: Identity, leases: Option<Leases>) {
         if goes {
             // Nobody may be there to take it, and then it is good that this one has it.
             match node.transfer(None).await {
-                Ok(leader) => tracing::info!(%leader, "a drained member has handed over"),
-                Err(error) => tracing::debug!(%error, "a drained member goes on to lead"),
+                Ok(leader) => tracing::info!(%leader, "this drained member is no longer leader"),
+                Err(error) => tracing::debug!(%error, "this drained member remains the leader"),
             }
         }
         let look = if is_quiet && !goes { SOON } else { LOOK };

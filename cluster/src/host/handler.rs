@@ -86,7 +86,7 @@ impl HostHandler {
         }
         let from = NodeId(request.from);
         if from == me.node || shared.is_stranger(from, None) {
-            let why = format!("{from} is no member of the cluster {}", me.cluster);
+            let why = format!("{from} is not a member of the cluster {}", me.cluster);
             return Err(refusal(peer_error::Reason::WrongSender, why));
         }
         Ok(from)

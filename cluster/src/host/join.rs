@@ -107,7 +107,7 @@ impl Departure {
         match (self, failure.reason) {
             (Self::Rejoin { still_a_member, .. }, ErrorReason::MemberExists) => still_a_member,
             (Self::Rejoin { still_a_member, .. }, ErrorReason::MemberUnreachable) => {
-                let message = format!("{still_a_member}. If that is done: {failure}");
+                let message = format!("{still_a_member}. If you have already done that: {failure}");
                 Failure { message, ..still_a_member }
             }
             _ => failure,
@@ -142,8 +142,8 @@ fn permit_discard(site: &Topology, discard_site: bool) -> Result<(), Failure> {
     }
     let count = site.all_objects().len();
     let message = format!(
-        "this host has a site of {count} objects, which that of the cluster would replace: save it (sluice \
-         export), then repeat with --discard-site"
+        "this host has a site of {count} objects, which the cluster's site would replace: save it \
+         (sluice export), then retry with --discard-site"
     );
     Err(Failure::new(ErrorReason::SiteNotEmpty, message).with("objects", &count))
 }
@@ -174,7 +174,7 @@ async fn ask(
     }
     Err(last_refusal.unwrap_or_else(|| {
         let message = format!(
-            "no member could be asked: {}. Is the address right (--address), and is the port open?",
+            "no member could be reached: {}. Is the address right (--address), and is the port open?",
             silent.join("; ")
         );
         Failure::new(ErrorReason::MemberUnreachable, message)
@@ -212,7 +212,7 @@ async fn stage(shared: &Arc<Shared>, response: JoinResponse) -> Result<Identity,
     let certified = MemberIdentity::from_certificate(&response.certificate)
         .map_err(|error| nonsense(&error.to_string()))?;
     if certified.identity != (MemberIdentity { cluster, node: identity.node }) {
-        return Err(nonsense("its certificate is for somebody else"));
+        return Err(nonsense("its certificate is for another identity"));
     }
     let directory = shared.directory.clone();
     blocking(move || {
@@ -238,7 +238,7 @@ async fn keep_site(shared: &Arc<Shared>) -> Result<(), Failure> {
     blocking(move || {
         let text = site::to_yaml(&state.topology);
         let path = directory.keep_site(&text, state.cluster, now)?;
-        tracing::info!(path = %path.display(), "the site that the cluster's replaces is kept");
+        tracing::info!(path = %path.display(), "saved this host's old site before the cluster's site replaces it");
         Ok(())
     })
     .await
@@ -269,8 +269,8 @@ async fn arrived(
     let caught_up = tokio::time::timeout(CATCH_UP_LIMIT, caught_up).await;
     let Ok(Ok(state)) = caught_up.map(|state| state.map(|state| state.clone())) else {
         response.notes.push(format!(
-            "this host is a member, but no other member has reached it at {} within {} s: is that address \
-             right for them (cluster.advertise), and is the port open?",
+            "this host is a member, but no other member has reached it at {} within {} s: can they \
+             reach that address (cluster.advertise), and is the port open?",
             shared.address().unwrap_or_default(),
             CATCH_UP_LIMIT.as_secs()
         ));
@@ -293,8 +293,7 @@ async fn arrived(
 }
 
 fn nonsense(what: &str) -> Failure {
-    let message =
-        format!("the member that admits this host gave an answer that makes no sense: {what}");
+    let message = format!("the member that admits this host gave an invalid answer: {what}");
     Failure::new(ErrorReason::Internal, message)
 }
 

@@ -119,7 +119,8 @@ impl Directory {
         let joined = self.joined();
         write(&staged.join("aside"), format!("old-{old}-{}", now.0).as_bytes(), 0o600)?;
         sync(&staged)?;
-        fs::rename(&staged, &joined).map_err(failed(&staged, "decide for the new cluster"))?;
+        fs::rename(&staged, &joined)
+            .map_err(failed(&staged, "commit the switch to the new cluster"))?;
         sync(&self.0)?;
         self.finish()
     }
@@ -244,7 +245,7 @@ fn make(path: &Path) -> Result<(), LayoutError> {
 fn sync(path: &Path) -> Result<(), LayoutError> {
     File::open(path)
         .and_then(|directory| directory.sync_all())
-        .map_err(failed(path, "force it to disk"))
+        .map_err(failed(path, "sync it to disk"))
 }
 
 #[cfg(test)]

@@ -298,7 +298,7 @@ impl Life {
         }
         tasks.spawn(drained::run(node.clone(), identity, self.shared.leases.get().cloned()));
         tasks.spawn(gossip::run(self.shared.clone(), identity, transport));
-        tracing::info!(cluster = %identity.cluster, member = %identity.node, "the cluster node runs");
+        tracing::info!(cluster = %identity.cluster, member = %identity.node, "the cluster node is running");
         Ok(Running { node, since: Instant::now(), _tasks: tasks })
     }
 
@@ -309,7 +309,7 @@ impl Life {
         let now = (options.wall)();
         if self.shared.trust().is_some() {
             self.shared.directory.retire_keys(now)?;
-            tracing::warn!("there were keys of a cluster whose store is gone; they are kept aside");
+            tracing::warn!("found keys of a cluster whose store is gone; moved them aside");
             self.equip().await.map_err(|error| Failed::Task(error.to_string()))?;
         }
         let identity = Identity { cluster: ClusterId(rand::random()), node: FOUNDER };

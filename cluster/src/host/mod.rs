@@ -138,8 +138,9 @@ pub fn stranded(state: &Replicated, reports: &BTreeMap<Name, Heard>) -> BTreeSet
 pub enum StartError {
     /// The address cannot be listened at.
     #[error(
-        "cannot listen for members at {address}: {why}: `cluster.listen` in the node file (of a witness, \
-         `--listen`) is an address of this host with a port that no other program has: see `ss -ltnp`"
+        "cannot listen for members at {address}: {why}: `cluster.listen` in the node file (of a \
+         witness, `--listen`) must be an address of this host with a port that no other program \
+         uses: see `ss -ltnp`"
     )]
     Listen {
         /// Where.

@@ -25,8 +25,8 @@ pub(super) fn of_remaining(members: &Members, voters: &BTreeSet<NodeId>) -> Vec<
     match voters.len() {
         0 | 2 => {}
         1 => notes.push(
-            "one voter is left: if it fails, nothing can be changed until it is back. No host takes \
-             over the VLANs of another one any more"
+            "one voter is left: if it fails, nothing can be changed until it is back. Fail-over \
+             between hosts no longer works"
                 .to_owned(),
         ),
         count => notes.push(format!(
@@ -51,15 +51,16 @@ fn spare(member: &Member, eligible: usize) -> String {
     let name = &member.name;
     if eligible == 2 {
         return format!(
-            "{name} follows and does not vote: of two voters both would be needed for every change, which \
-             is worse than one. Add a witness on a third machine: `sluice cluster token --join witness` on \
-             a member; there `sluice-witness --name NAME --state DIR --listen ADDRESS:PORT --socket \
-             PATH`, then `sluice --endpoints unix:PATH cluster join TOKEN`"
+            "{name} follows and does not vote: with two voters, every change would need both, \
+             which is worse than one voter. Add a witness on a third machine: `sluice cluster \
+             token --join witness` on a member; there `sluice-witness --name NAME --state DIR \
+             --listen ADDRESS:PORT --socket PATH`, then `sluice --endpoints unix:PATH cluster join \
+             TOKEN`"
         );
     }
     format!(
-        "{name} follows and does not vote: {eligible} voters bear no more failures than {}. It takes \
-         the place of a voter that is removed; one more gateway or witness makes it vote",
+        "{name} follows and does not vote: {eligible} voters tolerate no more failures than {}. It \
+         becomes a voter when a voter is removed, or when one more gateway or witness joins",
         eligible.saturating_sub(1)
     )
 }
@@ -103,7 +104,10 @@ mod tests {
 
         let notes = of_joined(&four, &ids(&[1, 2, 3]), NodeId(4));
 
-        assert!(notes[0].contains("gw-4 follows and does not vote: 4 voters bear"), "{notes:?}");
+        assert!(
+            notes[0].contains("gw-4 follows and does not vote: 4 voters tolerate"),
+            "{notes:?}"
+        );
     }
 
     #[test]

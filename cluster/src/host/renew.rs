@@ -50,7 +50,7 @@ pub(super) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Tr
                 INTERVAL
             }
             Err(failure) => {
-                tracing::warn!(error = %failure, retry_in_s = pause.as_secs(), "a certificate that will end cannot be renewed");
+                tracing::warn!(error = %failure, retry_in_s = pause.as_secs(), "cannot renew a certificate that expires soon");
                 let wait = pause;
                 pause = (pause * 2).min(PAUSES.1);
                 wait
@@ -149,7 +149,7 @@ pub(super) async fn ask<T>(
             Ok(Some(peer_response::Message::Error(error))) => {
                 format!("{}: {}", member.name, error.message)
             }
-            Ok(_) => format!("{} gave an answer that makes no sense", member.name),
+            Ok(_) => format!("{} gave an invalid answer", member.name),
             Err(error) => error.to_string(),
         };
     }
@@ -173,7 +173,7 @@ pub(super) async fn issue(
         let asked = key_digest(&certificate).ok();
         if member.is_none_or(|member| Some(member.key) != asked) {
             let message = format!(
-                "member {from} asks for a certificate for a key that it does not have in the list of members"
+                "member {from} requested a certificate for a key that is not its key in the member list"
             );
             return Err(Failure::new(ErrorReason::Unauthenticated, message));
         }

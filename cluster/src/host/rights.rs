@@ -88,8 +88,8 @@ pub(super) async fn run(shared: Arc<Shared>, node: Node, me: Identity, leases: L
 async fn propose(shared: Arc<Shared>, node: Node, term: Term) {
     let epoch = term.epoch;
     match node.propose(Action::Grant(Box::new(term)), author(&shared), None).await {
-        Ok(_) => tracing::info!(%epoch, "another term of the right to forward is in force"),
-        Err(error) => tracing::debug!(%epoch, %error, "the term was not taken"),
+        Ok(_) => tracing::info!(%epoch, "a new forwarder assignment is in effect"),
+        Err(error) => tracing::debug!(%epoch, %error, "the forwarder assignment was not committed"),
     }
 }
 

@@ -37,7 +37,7 @@ pub(super) async fn settle(shared: Arc<Shared>, node: Node, me: Identity) {
         let change = Change { edits: vec![Edit::Replace(site)], ..Change::default() };
         let author = Author { name: "site file".to_owned(), origin: own_name(&shared) };
         if let Err(failure) = persist(&node, Action::Change(change), author).await {
-            tracing::error!(error = %failure, "the site file is not taken over into the cluster");
+            tracing::error!(error = %failure, "the site file was not imported into the cluster");
             shared.refuse_first_site();
             shared.publish(&states.borrow().clone(), me);
         }
@@ -46,7 +46,7 @@ pub(super) async fn settle(shared: Arc<Shared>, node: Node, me: Identity) {
     if let Some(member) = amended(&shared, &state, me.node)
         && let Err(failure) = persist(&node, Action::Amend(member), author(&shared)).await
     {
-        tracing::error!(error = %failure, "the cluster does not take this host's name and address");
+        tracing::error!(error = %failure, "the cluster did not accept this host's name and address");
     }
     if shared.begun(me).is_some() {
         return;
@@ -57,7 +57,7 @@ pub(super) async fn settle(shared: Arc<Shared>, node: Node, me: Identity) {
             shared.set_begun(me, proposed.index);
         }
         Err(failure) => {
-            tracing::error!(error = %failure, "this host cannot announce the stations that it learns");
+            tracing::error!(error = %failure, "this host cannot announce the MACs that it learns");
         }
     }
 }

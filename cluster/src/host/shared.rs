@@ -157,7 +157,7 @@ impl Shared {
             Some((why, since)) => Failure::new(
                 ErrorReason::StoreUnavailable,
                 format!(
-                    "{why} (tried again and again, for {} s so far; forwarding goes on)",
+                    "{why} (retrying for {} s so far; forwarding continues)",
                     since.elapsed().as_secs()
                 ),
             )
@@ -233,8 +233,9 @@ impl Shared {
         let refused = current.refusals.values().any(|since| since.elapsed() >= DISBELIEF);
         (expelled || refused).then(|| {
             format!(
-                "this host was removed from the cluster {}: it forwards no VLAN that needs a lease, and all \
-                 else by the last site that it knew. To come back, join again with a new token (sluice cluster join --discard-site TOKEN)",
+                "this host was removed from the cluster {}: it forwards no VLAN that needs a \
+                 lease, and forwards everything else according to the last site that it knew. To \
+                 come back, join again with a new token (sluice cluster join --discard-site TOKEN)",
                 me.cluster
             )
         })

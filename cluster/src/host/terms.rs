@@ -44,7 +44,7 @@ pub(super) fn next_term(state: &Replicated, overview: &Overview) -> Option<Term>
     let next = match propose(present, &wanted) {
         Ok(term) => term?,
         Err(error) => {
-            tracing::error!(%error, "the right to forward cannot be spread over so many hosts");
+            tracing::error!(%error, "cannot assign designated forwarders across so many hosts");
             return None;
         }
     };
@@ -111,7 +111,7 @@ fn last_term(state: &Replicated, present: &Rights, wanted: &Wanted) -> Option<Te
     match conclude(present, wanted, holder) {
         Ok(term) => Some(Term { passed_over, ..term }),
         Err(error) => {
-            tracing::error!(%error, "the right to forward cannot be spread over so many hosts");
+            tracing::error!(%error, "cannot assign designated forwarders across so many hosts");
             None
         }
     }

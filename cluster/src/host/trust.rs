@@ -183,9 +183,9 @@ impl Trust {
             Failure::new(ErrorReason::Internal, format!("the renewed certificate is {why}"))
         };
         let certified = MemberIdentity::from_certificate(&certificate)
-            .map_err(|error| foreign(&format!("not one of a member: {error}")))?;
+            .map_err(|error| foreign(&format!("not a member certificate: {error}")))?;
         if certified.identity != self.own.identity || certified.key != self.own.key {
-            return Err(foreign("for somebody else, or for another key"));
+            return Err(foreign("for another member, or for another key"));
         }
         // The host may have joined another cluster since it asked.
         if !keys.files.member_key()?.matches(&certificate) {
@@ -297,8 +297,7 @@ pub(super) fn keep(directory: &Path, given: JoinResponse) -> Result<(), Failure>
     let issuer = trusted.iter().find(|ca| pki::names_issuer(&certificate, ca));
     let is_ours = files.member_key()?.matches(&certificate);
     let Some(issuer) = issuer.filter(|_| is_ours) else {
-        let message =
-            "the certificate that this host was given fits neither its key nor its CAs: join again";
+        let message = "the certificate that this host was given matches neither its key nor its CAs: join again";
         return Err(Failure::new(ErrorReason::Internal, message));
     };
     files.save_member(&certificate.into(), issuer)?;

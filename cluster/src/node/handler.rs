@@ -41,7 +41,7 @@ fn stopped(why: &impl ToString) -> PeerError {
 
 fn malformed(from: u64) -> impl Fn(Malformed) -> PeerError {
     move |why| {
-        tracing::warn!(from, %why, "a member's message makes no sense");
+        tracing::warn!(from, %why, "a member sent a malformed message");
         error(Reason::Malformed, why.to_string())
     }
 }
@@ -83,14 +83,14 @@ impl PeerHandler {
             && state.members.get(from).is_none()
             && from.0 <= shared.applied();
         if from == shared.node || is_expelled || is_stranger {
-            let message = format!("{from} is no member of cluster {}", shared.links.cluster);
+            let message = format!("{from} is not a member of cluster {}", shared.links.cluster);
             return Err(error(Reason::WrongSender, message));
         }
         if let Some(why) = shared.fatal() {
             return Err(error(Reason::Stopped, why));
         }
         if request.message.as_ref().is_some_and(rights::is_of_voters) && !shared.may_vote(from) {
-            tracing::warn!(%from, "a member that does not vote takes part in consensus");
+            tracing::warn!(%from, "a non-voting member sent a consensus message");
             return Err(error(Reason::WrongSender, format!("{from} does not vote")));
         }
         shared.contact.heard(from);
@@ -251,7 +251,7 @@ impl PeerHandler {
         let leader = self.shared.leader().filter(|leader| *leader != self.shared.node);
         PeerError {
             leader: leader.map_or(0, |leader| leader.0),
-            ..error(Reason::NotLeader, "this member does not lead")
+            ..error(Reason::NotLeader, "this member is not the leader")
         }
     }
 
@@ -297,8 +297,7 @@ impl PeerHandler {
                 Ok(shared.node)
             }
             Some(admin_request::Step::TransferTo(_)) if !shared.may_vote(NodeId(from)) => {
-                let message =
-                    "only gateways and witnesses may transfer the leadership: repeat it there";
+                let message = "only gateways and witnesses may transfer the leadership: run the command on one of them";
                 Err(Failure::new(ErrorReason::RoleInsufficient, message))
             }
             Some(admin_request::Step::TransferTo(to)) => {

@@ -32,7 +32,11 @@ impl Shared {
             if agree || attempt == ATTEMPTS || Instant::now() >= deadline {
                 let hashes = answers.into_iter().map(|(id, answer)| {
                     let answer = answer.and_then(|(index, hash)| {
-                        if index == newest { Ok(hash) } else { Err(format!("it is at {index}")) }
+                        if index == newest {
+                            Ok(hash)
+                        } else {
+                            Err(format!("it is at index {index}"))
+                        }
                     });
                     (id, answer)
                 });
@@ -57,10 +61,10 @@ impl Shared {
             let answer = match self.call(&callee, message, limit).await {
                 Ok(peer_response::Message::Hash(HashResponse { index, sha256 })) => {
                     let hash = <[u8; 32]>::try_from(&*sha256)
-                        .map_err(|_| "it answers no SHA-256".to_owned());
+                        .map_err(|_| "its answer is not a SHA-256 digest".to_owned());
                     hash.map(|hash| (index, hash))
                 }
-                Ok(_) => Err("it answers something else".to_owned()),
+                Ok(_) => Err("its answer is of an unexpected kind".to_owned()),
                 Err(error) => Err(error.to_string()),
             };
             (id, answer)
@@ -75,10 +79,10 @@ impl Shared {
         limit: Duration,
     ) -> Result<(u64, [u8; 32]), String> {
         if !self.applied_at(index, Instant::now() + limit).await {
-            return Err(format!("it has not come to {index} yet"));
+            return Err(format!("it has not reached index {index} yet"));
         }
         // It is as large as the state: one at a time, and not on a thread that answers others.
-        let busy = || "it is busy with others who ask the same".to_owned();
+        let busy = || "it is busy with other hash requests".to_owned();
         let turn = tokio::time::timeout(limit, Arc::clone(&self.hashing).lock_owned()).await;
         let turn = turn.map_err(|_| busy())?;
         let place = self.places.borrow().clone();

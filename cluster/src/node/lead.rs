@@ -51,7 +51,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 None
             }
             None if heard_at.elapsed() > shared.doubt() => {
-                tracing::warn!(node = %shared.node, "no majority answers this leader: it falls silent");
+                tracing::warn!(node = %shared.node, "this leader cannot reach a majority and stops sending Raft heartbeats");
                 Some(Instant::now() + shared.doubt())
             }
             None => None,

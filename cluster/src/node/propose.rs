@@ -125,7 +125,7 @@ impl Shared {
         // Where nobody else could lead, there is one thing to do.
         let elsewhere = match self.metrics().membership_config.membership().voter_ids().count() {
             0 | 1 => "",
-            _ => ", or have another member lead (sluice cluster transfer-leader)",
+            _ => ", or make another member the leader (sluice cluster transfer-leader)",
         };
         let message = format!(
             "the disk of {} is nearly full: nothing was changed: {shortage}: free some space there{elsewhere}",
@@ -153,7 +153,7 @@ impl Shared {
                     }
                     Some(Ok(answer)) => Attempt::Answered(answer),
                     Some(Err(error)) => {
-                        tracing::warn!(%callee, %error, "the leader's answer makes no sense");
+                        tracing::warn!(%callee, %error, "the leader's answer is invalid");
                         Attempt::Lost
                     }
                     None => Attempt::Lost,
@@ -172,7 +172,7 @@ impl Shared {
             Err(LinkError::Peer { error, .. })
                 if error.reason() != peer_error::Reason::Unspecified =>
             {
-                tracing::debug!(%callee, why = error.message, "a command was not taken");
+                tracing::debug!(%callee, why = error.message, "a command was not accepted");
                 Attempt::NotTaken
             }
             Err(LinkError::Call(CallError::Refused { .. })) => Attempt::NotTaken,
@@ -203,8 +203,8 @@ fn makes_room(action: &Action) -> bool {
 
 /// It may or may not have been done.
 pub(super) fn unknown() -> Failure {
-    let message = "no answer came in time: the change may or may not be made: see which members answer \
-                   (`sluice cluster status`), then read the site, or repeat the request with the same \
-                   request id";
+    let message = "no answer came in time: the change may or may not have been made: check which \
+        members answer (`sluice cluster status`), then read the site, or repeat the request with \
+        the same request id";
     Failure::new(ErrorReason::OutcomeUnknown, message)
 }

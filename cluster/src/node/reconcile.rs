@@ -170,13 +170,13 @@ async fn perform(shared: &Shared, step: Step) -> bool {
             match shared.hand_over(Some(successor), deadline).await {
                 Ok(_) => true,
                 Err(failure) => {
-                    tracing::warn!(%failure, "a leader that is to go cannot hand over");
+                    tracing::warn!(%failure, "the outgoing leader cannot transfer the leadership");
                     false
                 }
             }
         }
         Step::Change(change) => {
-            tracing::info!(?change, "the membership changes");
+            tracing::info!(?change, "changing the membership");
             let changed = shared.raft.change_membership(change, true);
             match tokio::time::timeout(shared.timing.patience, changed).await {
                 Ok(Ok(_)) => true,
@@ -185,7 +185,7 @@ async fn perform(shared: &Shared, step: Step) -> bool {
                     false
                 }
                 Err(_) => {
-                    tracing::warn!("the membership does not change: no majority answers");
+                    tracing::warn!("cannot change the membership: no majority answers");
                     false
                 }
             }

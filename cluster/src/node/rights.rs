@@ -48,7 +48,7 @@ impl Shared {
             .get(from)
             .map_or_else(|| format!("member {from}"), |member| member.name.to_string());
         let message = format!(
-            "{who} may change the site and nothing else of the cluster: repeat it on a gateway or a witness"
+            "{who} may change the site but not the cluster: run the command on a gateway or a witness"
         );
         Err(Failure::new(ErrorReason::RoleInsufficient, message))
     }

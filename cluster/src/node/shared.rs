@@ -265,7 +265,7 @@ impl Shared {
         let mut tasks = std::mem::take(&mut *self.tasks.lock());
         tasks.shutdown().await;
         if let Err(error) = self.raft.shutdown().await {
-            tracing::warn!(%error, "consensus did not end in order");
+            tracing::warn!(%error, "Raft did not shut down cleanly");
         }
     }
 }

@@ -95,13 +95,14 @@ impl Shared {
         deadline: Instant,
     ) -> Result<NodeId, Failure> {
         let Ok(_one) = self.transfers.try_lock() else {
-            let message = "the leadership is being handed over already: look again in a moment";
+            let message = "a leadership transfer is already in progress: check again in a moment";
             return Err(Failure::new(ErrorReason::Overloaded, message));
         };
         let target = self.successor(to)?;
         let handover = Handover::begin(self);
         let Some(last) = self.caught_up(target, deadline).await else {
-            let message = format!("member {target} does not catch up: it cannot lead");
+            let message =
+                format!("member {target} is not catching up, so it cannot become the leader");
             return Err(Failure::new(ErrorReason::MemberUnreachable, message));
         };
         handover.fall_silent();
@@ -114,7 +115,7 @@ impl Shared {
         let message =
             peer_request::Message::Elect(ElectRequest { last: Some(log_id_to_proto(&last)) });
         if let Err(error) = self.call(&callee, message, self.timing.election_max).await {
-            tracing::warn!(%error, "the successor was not told");
+            tracing::warn!(%error, "could not notify the successor");
         }
         // It is silent for at most as long as an election may take.
         let until = deadline.min(Instant::now() + self.timing.election_max * 2);
@@ -151,7 +152,7 @@ impl Shared {
             .filter(|id| *id != self.node.0)
             .max_by_key(|id| (fresh.contains(&NodeId(*id)), matched.get(id).copied().flatten()));
         furthest.map(NodeId).ok_or_else(|| {
-            let message = "this member is the only voter: there is nobody to hand over to";
+            let message = "this member is the only voter: no other member can become the leader";
             Failure::new(ErrorReason::NotAVoter, message)
         })
     }
@@ -186,6 +187,6 @@ fn unreachable(target: NodeId) -> Failure {
 }
 
 fn led_by(leader: NodeId) -> Failure {
-    let message = format!("another one was elected, member {leader}: repeat it");
+    let message = format!("member {leader} was elected instead: try again");
     Failure::new(ErrorReason::MemberUnreachable, message)
 }

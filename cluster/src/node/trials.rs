@@ -60,7 +60,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             let attempt =
                 shared.write_not_before(command, Instant::now() + shared.timing.patience).await;
             if let Attempt::Answered(Err(failure)) = attempt {
-                tracing::debug!(%failure, "a trial is not over yet");
+                tracing::debug!(%failure, "cannot roll back an unconfirmed change yet");
             }
         }
         let changed = tokio::time::timeout(shared.timing.election_min, state.changed()).await;

@@ -29,7 +29,10 @@ fn vote(
 ) -> Result<Vote, Malformed> {
     let vote = vote.ok_or(Malformed::Missing("vote"))?;
     if vote.node != from {
-        return Err(invalid("vote", format!("it is of member {}, not of the sender", vote.node)));
+        return Err(invalid(
+            "vote",
+            format!("it belongs to member {}, not to the sender", vote.node),
+        ));
     }
     if vote.committed != is_leader {
         return Err(invalid("vote", "a leader is elected, a candidate is not"));
@@ -114,7 +117,7 @@ pub fn snapshot(
     }
     let end = request.offset.saturating_add(u64::try_from(request.data.len()).unwrap_or(u64::MAX));
     if end > SNAPSHOT_OCTETS {
-        return Err(invalid("snapshot", format!("it has more than {SNAPSHOT_OCTETS} octets")));
+        return Err(invalid("snapshot", format!("it has more than {SNAPSHOT_OCTETS} bytes")));
     }
     let meta = SnapshotMeta {
         last_log_id,

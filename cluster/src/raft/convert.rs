@@ -97,7 +97,7 @@ pub fn membership_from_proto(membership: cluster::Membership) -> Result<Membersh
     let mut sets: Vec<BTreeSet<u64>> = Vec::with_capacity(membership.sets.len());
     for set in membership.sets {
         if let Some(stranger) = set.voters.iter().find(|id| !nodes.contains_key(id)) {
-            let why = format!("voter {stranger} is no member");
+            let why = format!("voter {stranger} is not a member");
             return Err(Malformed::Invalid { what: "membership", why });
         }
         sets.push(set.voters.into_iter().collect());

@@ -77,10 +77,10 @@ pub(crate) enum LinkError {
         error: cluster::PeerError,
     },
     /// The answer is not one to this message.
-    #[error("{0} answers something else than was asked")]
+    #[error("{0} answered with an unexpected kind of message")]
     Nonsense(Callee),
     /// This leader is muted.
-    #[error("this member gives up its leadership and sends nothing")]
+    #[error("this member is stepping down as leader and sends nothing")]
     Muted,
 }
 
@@ -193,7 +193,7 @@ impl Link {
 
 /// openraft waits a moment before it tries again.
 fn unreachable<E: std::error::Error>(error: &LinkError) -> RaftRpcError<E> {
-    tracing::debug!(%error, "a message of consensus was not answered");
+    tracing::debug!(%error, "a Raft message was not answered");
     RPCError::Unreachable(Unreachable::new(&AnyError::error(error.to_string())))
 }
 

@@ -81,13 +81,13 @@ impl Origin {
         let refused = |message: String| Failure::new(ErrorReason::Unauthenticated, message);
         let Self::Member(_, certified) = self else {
             return Err(refused(
-                "only members of the cluster may call this, and no certificate of a member was shown"
+                "only members of the cluster may call this, and no member certificate was presented"
                     .to_owned(),
             ));
         };
         if certified.identity.cluster != cluster {
             return Err(refused(format!(
-                "the certificate is of {}, and this is cluster {cluster}",
+                "the certificate belongs to {}, and this is cluster {cluster}",
                 certified.identity
             )));
         }
@@ -118,12 +118,12 @@ pub fn check_sender(
     if cluster_id != identity.cluster.0 {
         let claimed = super::hexadecimal(cluster_id);
         return Err(refused(format!(
-            "the message is of cluster {claimed} and came from {identity}"
+            "the message claims cluster {claimed} but came from {identity}"
         )));
     }
     if from != identity.node.0 {
         return Err(refused(format!(
-            "the message says it is by member {from} and came from {identity}"
+            "the message claims to be from member {from} but came from {identity}"
         )));
     }
     if to != own.0 {
@@ -292,7 +292,7 @@ async fn handshake(
         of_tls.map_or_else(|| error.to_string(), tls::explained)
     })?;
     let chain = stream.get_ref().1.peer_certificates().unwrap_or_default();
-    let odd = |error| format!("its certificate is of the right authority but odd: {error}");
+    let odd = |error| format!("its certificate is from the right CA but invalid: {error}");
     let origin = match (chain.split_first(), kind) {
         (None, _) => Origin::Stranger(remote),
         (Some((der, rest)), Kind::Peers) => Origin::Member(

@@ -312,7 +312,7 @@ fn write(log: &mut Log, entry: &Entry, at: WallTime, shared: &Shared) {
 fn trouble(shared: &Shared, error: &io::Error) {
     let before = shared.trouble.lock().replace(error.to_string());
     if before.is_none() {
-        tracing::error!(%error, "the audit log cannot be written; requests go on and are counted");
+        tracing::error!(%error, "the audit log cannot be written; requests are still served, and counted");
     }
 }
 

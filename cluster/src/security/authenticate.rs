@@ -46,7 +46,7 @@ impl Credential {
             Origin::Client(_, certified) => Ok(Self::Certificate(certified.clone())),
             Origin::Stranger(_) => bearer(headers).map(Self::Token),
             Origin::Member(..) => Err(unknown(
-                "a certificate of a member is not one of a client: `sluice cluster certificate` makes one",
+                "a member certificate cannot be used as a client certificate: `sluice cluster certificate` issues one",
             )),
         }
     }
@@ -139,7 +139,7 @@ impl Authenticator {
             Err(error) => {
                 let known = state.tokens.iter().find(|token| token.digest == digest);
                 Err(unknown(known.filter(|token| token.expires <= now).map_or_else(
-                    || format!("the token is not good: {error}"),
+                    || format!("the token is invalid: {error}"),
                     |token| {
                         let end = super::written(token.expires);
                         format!("the token {} expired on {end}", token.name)
@@ -152,7 +152,7 @@ impl Authenticator {
     /// Lets a request through or says why not.
     fn admit<B>(&self, request: &Request<B>) -> Result<(Caller, Credential), Failure> {
         let origin = origin(request.extensions())
-            .ok_or_else(|| unknown("it is not known where the request comes from"))?;
+            .ok_or_else(|| unknown("the origin of the request is unknown"))?;
         let credential = Credential::shown(&origin, request.headers())?;
         let caller = self.identify(&credential, origin.remote())?;
         let path = request.uri().path();
@@ -204,7 +204,7 @@ fn bearer(headers: &HeaderMap) -> Result<TokenDigest, Failure> {
     let mut values = headers.get_all(AUTHORIZATION).iter();
     let Some(value) = values.next() else {
         return Err(unknown(
-            "no client certificate and no token: show a certificate, or send `authorization: Bearer <token>`",
+            "no client certificate and no token: present a certificate, or send `authorization: Bearer <token>`",
         ));
     };
     if values.next().is_some() {

@@ -136,7 +136,7 @@ fn warning(held: &InUse, host: &Name, renewal: Renewal, now: WallTime) -> Expiry
              `sluice cluster token --join host`, then here `sluice cluster join TOKEN`"
         ),
         (Usage::Member, Renewal::ByOthers) => {
-            "no gateway or witness has renewed it; see that this host reaches one".to_owned()
+            "no gateway or witness has renewed it; check that this host reaches one".to_owned()
         }
         (Usage::Member | Usage::Server, _) => {
             "this host has not renewed it; its log says why, for example a full disk".to_owned()

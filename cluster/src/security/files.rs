@@ -36,7 +36,8 @@ pub enum FileError {
     },
     /// Others may read a private key.
     #[error(
-        "the private key {path} has mode {mode:04o}: others can read or change it; if nobody has, `chmod 600 {path}`"
+        "the private key {path} has mode {mode:04o}: others can read or change it; if it has not \
+         been exposed, run `chmod 600 {path}`"
     )]
     TooOpen {
         /// Which file.
@@ -45,7 +46,7 @@ pub enum FileError {
         mode: u32,
     },
     /// It is no regular file, or too large.
-    #[error("{path} is not a file of at most {SIZE_LIMIT} octets")]
+    #[error("{path} is not a file of at most {SIZE_LIMIT} bytes")]
     NoFile {
         /// Which.
         path: PathBuf,
@@ -59,7 +60,7 @@ pub enum FileError {
         error: PkiError,
     },
     /// Both authorities are the same one.
-    #[error("{0} and {1} are the same authority: who is trusted as a client would be a member")]
+    #[error("{0} and {1} are the same CA: every trusted client would count as a member")]
     SameAuthority(PathBuf, PathBuf),
 }
 

@@ -81,17 +81,17 @@ impl<T> Certified<T> {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "each says it in its message")]
 pub enum BadIdentity {
-    #[error("it is no X.509 certificate")]
+    #[error("it is not an X.509 certificate")]
     NoCertificate,
-    #[error("octets follow it")]
+    #[error("it has trailing bytes")]
     Trailing,
-    #[error("it is the certificate of an authority")]
+    #[error("it is a CA certificate")]
     Authority,
     #[error("it has no subject alternative names")]
     NoNames,
     #[error("it has {0} URIs among its names instead of one")]
     UriCount(usize),
-    #[error("it has the name {0}, which no such certificate has")]
+    #[error("it has the name {0}, which is not allowed in such a certificate")]
     ExtraName(String),
     #[error("it lacks the DNS name {MEMBER_DNS_NAME}")]
     NoDnsName,

@@ -88,27 +88,27 @@ impl fmt::Display for Root {
 #[derive(Debug, thiserror::Error)]
 #[expect(missing_docs, reason = "each says it in its message")]
 pub enum PkiError {
-    #[error("the signing request has {0} octets, more than {REQUEST_LIMIT}")]
+    #[error("the signing request has {0} bytes, more than {REQUEST_LIMIT}")]
     RequestTooLong(usize),
     #[error("the signing request is malformed or not signed by the key that it is for: {0}")]
     BadRequest(rcgen::Error),
-    #[error("the {0} authority does not issue certificates for {1}")]
+    #[error("the {0} CA does not issue certificates for {1}")]
     WrongRoot(Root, &'static str),
-    #[error("the certificate of the {0} authority is not one of an authority")]
+    #[error("the certificate of the {0} CA is not a CA certificate")]
     NotAnAuthority(Root),
-    #[error("the key of the {0} authority does not belong to its certificate")]
+    #[error("the key of the {0} CA does not belong to its certificate")]
     OtherKey(Root),
     #[error("the private key is malformed or of a kind that is not supported: {0}")]
     BadKey(String),
     #[error("there is no certificate in the PEM text: {0}")]
     BadPem(String),
-    #[error("{0:?} is no DNS name and no IP address")]
+    #[error("{0:?} is neither a DNS name nor an IP address")]
     BadHost(String),
     #[error("a certificate for a server needs at least one name or address")]
     NoHost,
     #[error("the time {0} cannot be written in a certificate")]
     BadTime(u64),
-    #[error("the {0} authority ended on {1}")]
+    #[error("the {0} CA expired on {1}")]
     AuthorityEnded(Root, String),
     #[error(transparent)]
     Identity(#[from] BadIdentity),

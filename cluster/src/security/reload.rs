@@ -175,14 +175,14 @@ impl Material {
         }
         match read(&self.paths, &self.provider) {
             Ok(loaded) => {
-                tracing::info!(certificate = %self.paths.certificate.display(), "keys and certificates were read again");
+                tracing::info!(certificate = %self.paths.certificate.display(), "reloaded keys and certificates");
                 state.current = Arc::new(loaded);
                 state.trouble = None;
                 self.generation.fetch_add(1, Ordering::Relaxed);
             }
             Err(error) => {
                 let trouble = error.to_string();
-                tracing::error!(%error, "changed keys and certificates are not used; the old ones stay in use");
+                tracing::error!(%error, "the changed keys and certificates cannot be used; the old ones stay in use");
                 state.trouble = Some(trouble);
             }
         }

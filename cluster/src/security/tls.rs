@@ -37,7 +37,7 @@ pub(super) fn provider() -> Arc<CryptoProvider> {
 #[derive(Debug, thiserror::Error)]
 pub enum WrongServer {
     /// It is another member.
-    #[error("it is {found}, and {expected} was called")]
+    #[error("it is {found}, but {expected} was expected")]
     OtherMember {
         /// Who it is.
         found: MemberIdentity,
@@ -48,11 +48,12 @@ pub enum WrongServer {
     #[error("its certificate names no member: {0}")]
     NoMember(#[from] BadIdentity),
     /// It is of another cluster than the one that this host belongs to.
-    #[error("it is a member of the other cluster {0}")]
+    #[error("it is a member of another cluster, {0}")]
     OtherCluster(ClusterId),
     /// It does not know the cluster that made the token.
     #[error(
-        "none of its certificates is that of the authority in the token: it belongs to another cluster, or somebody is in between; or the CAs were rotated, and a new token is needed"
+        "none of its certificates matches the CA in the token: it belongs to another cluster, or \
+         the connection is being intercepted; or the CAs were rotated, and a new token is needed"
     )]
     OtherAuthority,
 }
@@ -143,7 +144,7 @@ fn finished(mut config: ClientConfig) -> Arc<ClientConfig> {
 /// Never: the name is a constant.
 pub fn member_server_name() -> Result<ServerName<'static>, Error> {
     ServerName::try_from(MEMBER_DNS_NAME)
-        .map_err(|_| Error::General("the name of members is no DNS name".to_owned()))
+        .map_err(|_| Error::General("the server name for members is not a DNS name".to_owned()))
 }
 
 /// What to say to an operator about a handshake that failed.
@@ -153,11 +154,12 @@ pub fn explained(error: &Error) -> String {
             "it does not speak TLS: is one side configured without it?".to_owned()
         }
         Error::PeerIncompatible(why) => {
-            format!("it does not offer what TLS 1.3 needs, which alone is spoken here: {why:?}")
+            format!("it does not support TLS 1.3, which is required: {why:?}")
         }
         Error::InvalidCertificate(why) => explained_certificate(why),
         Error::AlertReceived(alert) => format!(
-            "the other side ended it with {alert:?}: its log says why; mostly it does not accept this side's certificate"
+            "the other side closed the connection with {alert:?}: its log says why; usually it \
+             does not accept this side's certificate"
         ),
         other => other.to_string(),
     }
@@ -166,7 +168,7 @@ pub fn explained(error: &Error) -> String {
 fn explained_certificate(error: &CertificateError) -> String {
     match error {
         CertificateError::UnknownIssuer => {
-            "its certificate is of another authority: of another cluster, or for another listener, or nobody vouches for it".to_owned()
+            "its certificate is from an untrusted CA: that of another cluster, of another listener, or an unknown one".to_owned()
         }
         CertificateError::ExpiredContext { not_after, .. } => {
             let end = WallTime(not_after.as_secs().saturating_mul(1000));
@@ -176,16 +178,16 @@ fn explained_certificate(error: &CertificateError) -> String {
             let begin =
                 WallTime(not_before.as_secs().saturating_mul(1000));
             format!(
-                "its certificate begins on {} only: compare the clocks of both hosts",
+                "its certificate is not valid before {}: compare the clocks of both hosts",
                 super::written(begin)
             )
         }
         CertificateError::InvalidPurpose | CertificateError::InvalidPurposeContext { .. } => {
-            "its certificate is not for this use: that of a server or a client in place of the other"
+            "its certificate has the wrong usage: a server certificate in place of a client certificate, or the reverse"
                 .to_owned()
         }
         CertificateError::Other(OtherError(why)) => why.to_string(),
-        other => format!("its certificate is not good: {other}"),
+        other => format!("its certificate is invalid: {other}"),
     }
 }
 
@@ -376,5 +378,5 @@ fn wrong(why: WrongServer) -> Error {
 }
 
 fn no_tls12() -> Error {
-    Error::General("TLS 1.2 is not spoken here".to_owned())
+    Error::General("TLS 1.2 is not supported".to_owned())
 }

@@ -38,9 +38,7 @@ const TEXT_LIMIT: usize = 8 * 1024;
 pub enum TokenError {
     #[error("it does not begin with {0:?}: it may be a token of another kind")]
     Prefix(&'static str),
-    #[error(
-        "it has characters that no token has (at character {0}): was it copied with line breaks?"
-    )]
+    #[error("it has invalid characters (at character {0}): was it copied with line breaks?")]
     Characters(usize),
     #[error("it is incomplete: copy the whole token")]
     Truncated,

@@ -219,7 +219,7 @@ pub(super) fn load(database: &Database) -> Result<Contents, Damage> {
     let format = get(KEY_FORMAT)?.ok_or_else(|| Damage::Found("format is missing".to_owned()))?;
     let format = <[u8; 4]>::try_from(format.as_slice())
         .map(u32::from_le_bytes)
-        .map_err(|_| Damage::Found("format is no number".to_owned()))?;
+        .map_err(|_| Damage::Found("format is not a number".to_owned()))?;
     if format > FORMAT {
         return Err(Damage::Newer { found: format, known: FORMAT });
     }
@@ -293,7 +293,7 @@ fn load_snapshot(transaction: &redb::ReadTransaction) -> Result<Option<Snapshot>
     let Some(head) = head else { return Ok(None) };
     if data.len() as u64 != head.offset {
         let (has, wants) = (data.len(), head.offset);
-        return Err(Damage::Found(format!("the snapshot has {has} octets of {wants}")));
+        return Err(Damage::Found(format!("the snapshot has {has} of {wants} bytes")));
     }
     let membership = membership_from_proto(head.membership.unwrap_or_default())
         .map_err(|why| Damage::Found(format!("the snapshot: {why}")))?;

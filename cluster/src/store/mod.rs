@@ -78,8 +78,8 @@ pub enum StoreError {
     /// What it holds is damaged.
     #[error(
         "{path}: the store is damaged ({what}): remove this member from the cluster and join again \
-         (`sluice cluster remove`, `sluice cluster join`); a host alone starts from its site file once \
-         this file is moved away",
+         (`sluice cluster remove`, `sluice cluster join`); a standalone host starts from its site \
+         file once this file is moved away",
         path = path.display()
     )]
     Damaged {
@@ -106,8 +106,8 @@ pub enum StoreError {
     },
     /// It is that of another member.
     #[error(
-        "{path}: the store is that of member {actual_node} of cluster {actual_cluster}, not of member \
-         {wanted_node} of cluster {wanted_cluster}: move it away, then join again",
+        "{path}: the store belongs to member {actual_node} of cluster {actual_cluster}, not to \
+         member {wanted_node} of cluster {wanted_cluster}: move it away, then join again",
         path = path.display(), actual_node = actual.node, actual_cluster = actual.cluster,
         wanted_node = wanted.node, wanted_cluster = wanted.cluster
     )]

@@ -94,14 +94,16 @@ impl<B: StorageBackend> Sealed<B> {
         }
         let mut sector = [0; SECTOR];
         if length < SECTOR as u64 {
-            findings.damage = Some(format!("it ends after {length} octets, within its header"));
+            findings.damage = Some(format!("it ends after {length} bytes, within its header"));
             return Ok(findings);
         }
         self.inner.read(0, &mut sector)?;
         if sector[..MAGIC].iter().all(|&octet| octet == 0) && self.is_blank_from(SECTOR, length)? {
             // The crash came before the very first transaction: nothing can have been acknowledged.
             self.inner.set_len(0)?;
-            findings.repairs.push("the making of the store was cut short: made again".to_owned());
+            findings
+                .repairs
+                .push("the creation of the store was interrupted: created it again".to_owned());
             return Ok(findings);
         }
         if sector[SEAL] != seal(&sector) {
@@ -117,7 +119,7 @@ impl<B: StorageBackend> Sealed<B> {
         let (kept, other) = if newest == 0 { (first, second) } else { (second, first) };
         if other > kept {
             findings.repairs.push(format!(
-                "transaction {other} was cut short and never acknowledged: back at {kept}"
+                "transaction {other} was interrupted and never acknowledged: rolled back to {kept}"
             ));
         }
         Ok(findings)

@@ -44,9 +44,9 @@ impl Places {
     pub(super) fn take(&self, stream: SecureStream, refusals: &Refusals) -> Option<Placed> {
         let is_member = matches!(stream.origin(), Origin::Member(..));
         let (places, why) = if is_member {
-            (&self.members, "there are too many connections of members")
+            (&self.members, "there are too many connections from members")
         } else {
-            (&self.strangers, "there are too many connections of hosts that are no members")
+            (&self.strangers, "there are too many connections from hosts that are not members")
         };
         let Ok(place) = Arc::clone(places).try_acquire_owned() else {
             refusals.note_for(Kind::Peers, stream.origin(), why);

@@ -49,7 +49,8 @@ impl fmt::Debug for Gate {
 impl Interceptor for Gate {
     fn call(&mut self, request: Request<()>) -> Result<Request<()>, Status> {
         let origin = request.extensions().get::<Origin>();
-        let origin = origin.ok_or_else(|| Status::unauthenticated("it is not known who calls"))?;
+        let origin =
+            origin.ok_or_else(|| Status::unauthenticated("the caller is not authenticated"))?;
         origin.member(self.cluster, (self.wall)())?;
         Ok(request)
     }
@@ -90,13 +91,14 @@ impl PeerService {
 impl Peer for PeerService {
     async fn call(&self, request: Request<PeerRequest>) -> Result<Response<PeerResponse>, Status> {
         let origin = request.extensions().get::<Origin>();
-        let origin = origin.ok_or_else(|| Status::unauthenticated("it is not known who calls"))?;
+        let origin =
+            origin.ok_or_else(|| Status::unauthenticated("the caller is not authenticated"))?;
         let certified = origin.member(self.cluster, (self.wall)())?.clone();
         let request = request.into_inner();
         check_sender(&certified, &request.cluster_id, request.from, request.to, self.node)?;
         if !(self.knows)(certified.identity.node, certified.key) {
             let message = format!(
-                "{} is no member of this cluster, or has another key there",
+                "{} is not a member of this cluster, or is listed with another key",
                 certified.identity
             );
             let reason = peer_error::Reason::WrongSender.into();

@@ -449,9 +449,9 @@ impl Builder<'_> {
         if fid.members.is_empty() {
             return Ok(FidImage::default());
         }
-        bound("members of a learning domain", fid.members.len(), MAX_MEMBERS)?;
+        bound("bridge ports of a learning domain", fid.members.len(), MAX_MEMBERS)?;
         let end = self.members.len() + fid.members.len();
-        bound("members of all learning domains", end, MemberRange::FIRST_LIMIT)?;
+        bound("bridge ports of all learning domains", end, MemberRange::FIRST_LIMIT)?;
         let members = index("members", self.members.len())?;
         let flood = index("flood list elements", self.floods.len())?;
         for (number, member) in (0..).map(MemberId).zip(&fid.members) {

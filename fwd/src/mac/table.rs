@@ -40,14 +40,14 @@ impl Hashed {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum TableError {
     /// Outside of [`MacTable::LOG2_MIN`]..=[`MacTable::LOG2_MAX`].
-    #[error("a MAC table of 2^{log2} buckets cannot be: choose from 2^{min} to 2^{max}",
+    #[error("a MAC table of 2^{log2} buckets is not possible: choose from 2^{min} to 2^{max}",
         min = MacTable::LOG2_MIN, max = MacTable::LOG2_MAX)]
     Size {
         /// What was asked for.
         log2: u32,
     },
     /// The operating system gave no memory.
-    #[error("no memory for a MAC table of {octets} octets: free some, or ask for fewer buckets")]
+    #[error("no memory for a MAC table of {octets} bytes: free some, or ask for fewer buckets")]
     Memory {
         /// What was asked for.
         octets: u64,

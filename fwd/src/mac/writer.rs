@@ -55,16 +55,16 @@ pub enum Learned {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Refusal {
     /// A static entry names another member.
-    #[error("a static entry says that this station is elsewhere")]
+    #[error("a static entry places this MAC on another port")]
     Static,
     /// The table is full.
-    #[error("the MAC table is full: let it grow, or lower the number of stations")]
+    #[error("the MAC table is full: let it grow, or lower the number of MACs")]
     Full,
     /// The port, or the learning domain, holds more than its share of a table that fills up.
     #[error("the MAC table is filling up and this port or bridge has the most entries")]
     Share,
     /// Group addresses, the zero address and member 0 name no place.
-    #[error("not the address of one station, or not a member")]
+    #[error("not a unicast MAC address, or not a bridge port")]
     Nobody,
 }
 

@@ -49,10 +49,10 @@ pub(crate) enum Originated {
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum OriginateError {
     /// The worker has not taken the frames before it.
-    #[error("{RING} frames wait for the worker already: is it running?")]
+    #[error("{RING} frames are already waiting for the worker: is it running?")]
     Full,
     /// The pool has run dry or the frame is longer than a buffer.
-    #[error("no buffer for a frame of {octets} octets: make the pool larger")]
+    #[error("no buffer for a frame of {octets} bytes: make the pool larger")]
     NoBuffer {
         /// The frame's length.
         octets: usize,

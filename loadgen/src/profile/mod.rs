@@ -104,7 +104,7 @@ impl Profile {
         }
         if streams.len() > STREAMS_MAX {
             let problem = format!("{} are too many", streams.len());
-            let remedy = format!("write at most {STREAMS_MAX}: one stream can have many stations");
+            let remedy = format!("write at most {STREAMS_MAX}: one stream can have many MACs");
             return Err(ProfileError::value("streams", problem, remedy));
         }
         let tunnels = tunnel::read(tunnels, &node.interfaces)?;

@@ -233,7 +233,7 @@ impl Keys<'_> {
         let in_range = u32::try_from(count).ok().filter(|count| (1..=STATIONS_MAX).contains(count));
         in_range.ok_or_else(|| {
             let remedy = format!("write a number from 1 to {STATIONS_MAX}");
-            self.error(key, format!("there cannot be {count} stations"), remedy)
+            self.error(key, format!("{count} is not a valid number of stations"), remedy)
         })
     }
 
@@ -247,19 +247,21 @@ impl Keys<'_> {
         count: u32,
     ) -> Result<Stations, ProfileError> {
         let refused = |problem: String| {
-            let remedy = "write the address of a single station, such as \"02:00:00:00:00:01\"";
+            let remedy = "write a unicast MAC address, such as \"02:00:00:00:00:01\"";
             self.error(key, problem, remedy)
         };
         let first = match first {
             None => MacAddr::from_u64(0x0200_0000_0000 | (interface as u64 + 1) << 32),
-            Some(text) => text.parse().map_err(|_| refused(format!("{text:?} is no address")))?,
+            Some(text) => {
+                text.parse().map_err(|_| refused(format!("{text:?} is not a MAC address")))?
+            }
         };
         let last = first.to_u64() + u64::from(count) - 1;
         if first.is_group() || first == MacAddr::ZERO {
-            return Err(refused(format!("{first} names no station")));
+            return Err(refused(format!("{first} is not a unicast MAC address")));
         }
         if last >> 40 != first.to_u64() >> 40 {
-            let remedy = "start lower: the first octet is the same for all stations";
+            let remedy = "start lower: the first byte must be the same for all stations";
             return Err(self.error(key, format!("{count} stations from {first} on"), remedy));
         }
         Ok(Stations { first, count })
@@ -277,7 +279,7 @@ impl Keys<'_> {
                 "write a length from {least} to {most}, a list of them, or \"imix\"; a longer frame \
                  needs a larger mtu of its interfaces"
             );
-            self.error("octets", format!("{value} is no length of a frame"), remedy)
+            self.error("octets", format!("{value} is not a valid frame length"), remedy)
         };
         let length = |value: &Value| {
             let length = value.as_integer().and_then(|length| u16::try_from(length).ok());
@@ -299,7 +301,7 @@ impl Keys<'_> {
             Some("random") => Ok(Order::Random),
             Some(other) => {
                 let remedy = "write \"incremental\" or \"random\"";
-                Err(self.error("order", format!("{other:?} is no order"), remedy))
+                Err(self.error("order", format!("{other:?} is not a valid order"), remedy))
             }
         }
     }
@@ -309,15 +311,15 @@ impl Keys<'_> {
         if (0.0..=1.0).contains(&share) {
             return Ok(share);
         }
-        let remedy = "write a part of the frames from 0 to 1, such as 0.01";
-        Err(self.error(key, format!("{share} is no share"), remedy))
+        let remedy = "write a fraction of the frames from 0 to 1, such as 0.01";
+        Err(self.error(key, format!("{share} is not a valid share"), remedy))
     }
 
     fn rate(&self, rate: Option<f64>) -> Result<Option<f64>, ProfileError> {
         match rate {
             Some(rate) if !(0.001..=1e9).contains(&rate) => {
                 let remedy = "write frames per second, or leave it out for as fast as possible";
-                Err(self.error("rate", format!("{rate} is no rate"), remedy))
+                Err(self.error("rate", format!("{rate} is not a valid rate"), remedy))
             }
             rate => Ok(rate),
         }

@@ -47,14 +47,14 @@ fn tunnel(name: &str, index: usize, value: Value) -> Result<Tunnel, ProfileError
         "vxlan" => Kind::Vxlan,
         "gre" => Kind::Gre,
         other => {
-            let problem = format!("{other:?} is no kind of tunnel");
+            let problem = format!("{other:?} is not a kind of tunnel");
             let remedy = "write \"vxlan\" or \"gre\"";
             return Err(ProfileError::value(format!("tunnels.{name}.kind"), problem, remedy));
         }
     };
     if local == remote {
         let problem = format!("{remote} is the local address too");
-        let remedy = "write the address of what is measured";
+        let remedy = "write the address of the device under test";
         return Err(ProfileError::value(format!("tunnels.{name}.remote"), problem, remedy));
     }
     // A station that no stream has.

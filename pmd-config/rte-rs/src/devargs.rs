@@ -37,7 +37,7 @@ pub enum InvalidSpec {
         value: String,
     },
     /// Longer than DPDK or the kernel takes.
-    #[error("{what} {value:?} is too long: at most {limit} octets")]
+    #[error("{what} {value:?} is too long: at most {limit} bytes")]
     Length {
         /// What the value is.
         what: &'static str,

@@ -118,7 +118,7 @@ pub enum DeviceError {
     #[error(transparent)]
     Interface(#[from] UnknownInterface),
     /// A device of this name exists.
-    #[error("device {device} is plugged already: two interfaces cannot share a device")]
+    #[error("device {device} is already attached: two interfaces cannot share a device")]
     Plugged {
         /// The device.
         device: String,
@@ -135,8 +135,8 @@ pub enum DeviceError {
     },
     /// Frames of this MTU do not fit into the pool's buffers or the driver's rings.
     #[error(
-        "an MTU of {mtu} needs buffers of {needed} octets, those for {device} have {room}: make the \
-         pool for the largest MTU, or lower the MTU"
+        "an MTU of {mtu} needs buffers of {needed} bytes, but those for {device} have {room}: size \
+         the pool for the largest MTU, or lower the MTU"
     )]
     DataRoom {
         /// The device.
@@ -171,7 +171,7 @@ pub enum DeviceError {
         diagnosis: Diagnosis,
     },
     /// It runs already.
-    #[error("device {device} is started already: stop it before it is started anew")]
+    #[error("device {device} is already started: stop it before starting it again")]
     Started {
         /// The device.
         device: String,

@@ -21,8 +21,8 @@ pub(crate) fn without_fan_out<T: Send>(open: impl FnOnce() -> T + Send) -> T {
             log::note(
                 LogLevel::Warning,
                 &format!(
-                    "IP fragments that arrive by af_packet will be put together: the system call \
-                     filter against that was refused ({errno}). To do: allow seccomp(2)"
+                    "IP fragments that arrive by af_packet will be reassembled: the system call \
+                     filter that prevents this was refused ({errno}). To do: allow seccomp(2)"
                 ),
             );
         }

@@ -29,13 +29,13 @@ pub struct PoolOptions {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PoolError {
     /// The name cannot be given to DPDK.
-    #[error("{name:?} cannot name a pool: expected 1 to 25 octets without NUL")]
+    #[error("{name:?} cannot name a pool: expected 1 to 25 bytes without NUL")]
     Name {
         /// The refused name.
         name: String,
     },
     /// The data room leaves no space for the headroom in 16 bits.
-    #[error("a data room of {data_room} octets is too large: at most {max}", max = u16::MAX - HEADROOM)]
+    #[error("a data room of {data_room} bytes is too large: at most {max}", max = u16::MAX - HEADROOM)]
     DataRoom {
         /// The refused length.
         data_room: u16,

@@ -55,11 +55,7 @@ pub(super) fn check(
     let subject = subject(interface);
     let address = device.address;
     if !device.is_network {
-        findings.fail(
-            subject,
-            format!("{address} ({}) is not a network card", device.id),
-            another(host),
-        );
+        findings.fail(subject, format!("{address} ({}) is not a NIC", device.id), another(host));
         return None;
     }
     // Before anything about drivers: a fix that costs the session is no fix.
@@ -68,7 +64,7 @@ pub(super) fn check(
             findings.fail(
                 subject,
                 format!("{address} is {name}, which carries {reason}: refusing to take it"),
-                "use another card",
+                "use another NIC",
             );
             return None;
         }
@@ -106,15 +102,17 @@ fn find<'h>(
         PciSelector::Kernel(name) => (
             host.pci.iter().find(|device| device.kernel_names.contains(name)),
             match host.interface(name) {
-                Some(_) => format!("{name} is not a PCI card"),
+                Some(_) => format!("{name} is not a PCI NIC"),
                 None => format!(
-                    "the kernel knows no card {name}: on vfio-pci a card has no kernel name"
+                    "the kernel has no NIC {name}: a NIC bound to vfio-pci has no kernel name"
                 ),
             },
         ),
         PciSelector::Mac(mac) => (
             by_mac(host, *mac),
-            format!("the kernel knows no card with MAC {mac}: on vfio-pci it does not see the MAC"),
+            format!(
+                "the kernel has no NIC with MAC {mac}: it cannot see the MAC of a NIC bound to vfio-pci"
+            ),
         ),
     };
     if device.is_none() {
@@ -141,7 +139,7 @@ fn another(host: &Host) -> String {
         })
         .collect();
     if cards.is_empty() {
-        return "this host has no free PCI network card: use kind = \"af_packet\"".to_owned();
+        return "this host has no free PCI NIC: use kind = \"af_packet\"".to_owned();
     }
     format!("set address = to one of: {}", cards.join(", "))
 }
@@ -202,7 +200,7 @@ fn handed_over(
     if driver != "vfio-pci" {
         findings.warn(
             subject,
-            format!("{address} is on {driver}, which lets the card write anywhere in memory"),
+            format!("{address} is on {driver}, which lets the NIC write anywhere in memory"),
             bind_command(address),
         );
         findings.ok(subject, format!("{address} {driver}"));
@@ -234,7 +232,7 @@ fn handed_over(
         findings.fail(
             subject,
             format!(
-                "{address}: only {limit} may be locked, and the card needs all packet memory locked"
+                "{address}: only {limit} may be locked, and the NIC needs all packet memory locked"
             ),
             "set LimitMEMLOCK=infinity in the service unit, or ulimit -l unlimited",
         );
@@ -265,7 +263,7 @@ fn group_is_ours(
                 format!(
                     "{address}: IOMMU group {group} also holds {what}: refusing to take the group"
                 ),
-                "use another card, or another slot",
+                "use another NIC, or another slot",
             );
         } else {
             findings.fail(
@@ -309,7 +307,7 @@ fn on_kernel_driver(
     if !KNOWN.contains(&driver) {
         let text = format!("{address}{called} is on {driver}, for which DPDK has no driver");
         let instead = name.map_or_else(
-            || "use another card".to_owned(),
+            || "use another NIC".to_owned(),
             |name| format!("set kind = \"af_packet\", interface = \"{name}\""),
         );
         findings.fail(subject, text, instead);
@@ -332,7 +330,7 @@ fn on_kernel_driver(
         subject,
         format!("{address}{called} is on the kernel driver {driver}"),
         format!(
-            "{} and name the card by address = \"{address}\": its kernel name and MAC vanish",
+            "{} and name the NIC by address = \"{address}\": its kernel name and MAC vanish",
             bind_command(address)
         ),
     );
@@ -366,7 +364,7 @@ fn link_width(subject: &str, device: &PciDevice, findings: &mut Findings) {
         findings.warn(
             subject,
             format!("{} runs on {width} of its {max} PCIe lanes", device.address),
-            format!("move the card to a x{max} slot"),
+            format!("move the NIC to a x{max} slot"),
         );
     }
 }
@@ -383,7 +381,7 @@ pub(super) fn same_card_twice(
         if let Some(first) = seen.insert(*address, interface) {
             findings.fail(
                 subject(interface),
-                format!("it is the same card as interface {}: {address}", first.name),
+                format!("it is the same NIC as interface {}: {address}", first.name),
                 format!("remove [interfaces.{}] or [interfaces.{}]", first.name, interface.name),
             );
         }

@@ -62,7 +62,7 @@ pub(super) fn af_packet(
     if let Some(master) = &detail.master {
         findings.fail(
             subject,
-            format!("{name} is a member of {master}, which takes its frames"),
+            format!("{name} is a port of {master}, which takes its frames"),
             format!("ip link set {name} nomaster"),
         );
         return false;
@@ -74,7 +74,7 @@ pub(super) fn af_packet(
         findings.warn(
             subject,
             format!("{name} carries {reason}: its frames will be bridged as well"),
-            "use an interface of its own for the gateway",
+            "use a dedicated interface for the gateway",
         );
     }
     true

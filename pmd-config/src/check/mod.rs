@@ -112,11 +112,11 @@ pub fn check(node: &NodeFile, host: &Host) -> Report {
         findings.warn(
             "daemon",
             format!(
-                "sluiced ({holder}) runs with the `control.socket` or `state` of this node file: what \
-                 it holds is not checked"
+                "sluiced ({holder}) is running with the `control.socket` or `state` of this node \
+                 file: the resources that it holds are not checked"
             ),
-            "none needed to restart it with this file; a second one needs its own `control.socket` \
-             and `state`",
+            "none needed to restart it with this file; a second daemon needs its own \
+             `control.socket` and `state`",
         );
     }
     let name = name(node, host, &mut findings);
@@ -180,11 +180,11 @@ fn device(
             sockets::pcap(context, interface, rx.as_deref(), tx.as_deref(), findings)
         }
         Kind::Ring => {
-            findings.ok(subject(interface), "ring: what is sent comes in again");
+            findings.ok(subject(interface), "ring: every frame sent is received again");
             true
         }
         Kind::Null => {
-            findings.ok(subject(interface), "null: receives nothing, throws away what is sent");
+            findings.ok(subject(interface), "null: receives nothing, discards what is sent");
             true
         }
     };
@@ -197,12 +197,16 @@ fn folders(context: &Context<'_>, findings: &mut Findings) {
     let run = context.node.run_folder();
     for (subject, folder) in [("control socket", run), ("state", &context.node.state)] {
         let Some(missing) = unwritable(context.host, folder) else { continue };
-        let message = format!("cannot make files in {}: {missing}", folder.display());
+        let message = format!("cannot create files in {}: {missing}", folder.display());
         let fix = format!("install -d -o $(id -un) {}", folder.display());
         // What was used before and has become read-only keeps changes from being made, not frames from
         // being forwarded.
         if context.host.root.exists(folder.join("lock")) {
-            findings.warn(subject, format!("{message}: nothing can be changed until it is"), fix);
+            findings.warn(
+                subject,
+                format!("{message}: nothing can be changed until this is fixed"),
+                fix,
+            );
         } else {
             findings.fail(subject, message, fix);
         }

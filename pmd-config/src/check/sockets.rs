@@ -47,7 +47,7 @@ pub(super) fn listener(
             let waits = if state == SocketState::Live {
                 "a peer listens"
             } else {
-                "nobody listens yet, will keep trying"
+                "nothing is listening yet, will keep trying"
             };
             findings.ok(subject(interface), format!("{kind} connects to {shown}: {waits}"));
         }
@@ -77,7 +77,7 @@ fn folder_is_usable(
     if let Some(reason) = unwritable(context.host, folder) {
         findings.fail(
             subject(interface),
-            format!("cannot make a socket in {shown}: {reason}"),
+            format!("cannot create a socket in {shown}: {reason}"),
             format!("chown $(id -un) {shown}"),
         );
         return false;
@@ -102,7 +102,7 @@ pub(super) fn virtio_user(
     }
     let text = match state {
         SocketState::Absent => format!("the socket {shown} is missing"),
-        SocketState::Stale => format!("nobody listens on {shown}"),
+        SocketState::Stale => format!("nothing is listening on {shown}"),
         SocketState::NotASocket => format!("{shown} is not a socket"),
         SocketState::Live => return true,
     };

@@ -115,7 +115,7 @@ fn folders_that_cannot_be_made_are_named() {
     let report = check(&node("state = \"/srv/sluice\""), &fake.probe());
     assert!(
         report.to_string().contains(
-            "FAIL  state            cannot make files in /srv/sluice: /srv is not a folder   \
+            "FAIL  state            cannot create files in /srv/sluice: /srv is not a folder   \
          fix: install -d -o $(id -un) /srv/sluice"
         ),
         "{report}"
@@ -161,7 +161,7 @@ fn af_packet_needs_an_ethernet_interface_of_its_own() {
     complains(
         &fake,
         AF_PACKET,
-        "FAIL eth1 is a member of br0, which takes its frames => ip link set eth1 nomaster",
+        "FAIL eth1 is a port of br0, which takes its frames => ip link set eth1 nomaster",
     );
 }
 
@@ -172,7 +172,7 @@ fn af_packet_on_the_way_in_is_warned_about() {
     complains(
         &fake,
         AF_PACKET,
-        "warn eth1 carries the default route: its frames will be bridged as well => use an interface of its own for the gateway",
+        "warn eth1 carries the default route: its frames will be bridged as well => use a dedicated interface for the gateway",
     );
 }
 
@@ -279,7 +279,7 @@ fn virtio_user_needs_somebody_to_connect_to() {
     let listener = UnixListener::bind(fake.path("run/v.sock")).unwrap();
     content(&fake, section);
     drop(listener);
-    complains(&fake, section, &format!("FAIL nobody listens on /run/v.sock => {fix}"));
+    complains(&fake, section, &format!("FAIL nothing is listening on /run/v.sock => {fix}"));
     let ours =
         format!("{section}\n[interfaces.b]\nkind = \"vhost-user\"\nsocket = \"/run/v.sock\"");
     content(&fake, &ours);
@@ -326,7 +326,7 @@ fn a_card_must_exist_and_be_one() {
     complains(
         &fake,
         PCI,
-        "FAIL there is no PCI device 0000:5e:00.1 => this host has no free PCI network card: use kind = \"af_packet\"",
+        "FAIL there is no PCI device 0000:5e:00.1 => this host has no free PCI NIC: use kind = \"af_packet\"",
     );
     fake.card("0000:3b:00.0", Some("ixgbe"), Some("ens1"), Some(1));
     fake.interface("veth0", "52:54:00:00:00:09");
@@ -338,17 +338,17 @@ fn a_card_must_exist_and_be_one() {
     complains(
         &fake,
         "kind = \"pci\"\nkernel = \"ens9\"",
-        "FAIL the kernel knows no card ens9: on vfio-pci a card has no kernel name => set address = to one of: 0000:3b:00.0 (ens1)",
+        "FAIL the kernel has no NIC ens9: a NIC bound to vfio-pci has no kernel name => set address = to one of: 0000:3b:00.0 (ens1)",
     );
     complains(
         &fake,
         "kind = \"pci\"\nkernel = \"veth0\"",
-        "FAIL veth0 is not a PCI card => set address = to one of: 0000:3b:00.0 (ens1)",
+        "FAIL veth0 is not a PCI NIC => set address = to one of: 0000:3b:00.0 (ens1)",
     );
     complains(
         &fake,
         "kind = \"pci\"\nmac = \"52:54:00:00:00:07\"",
-        "FAIL the kernel knows no card with MAC 52:54:00:00:00:07: on vfio-pci it does not see the MAC => set address = to one of: 0000:3b:00.0 (ens1)",
+        "FAIL the kernel has no NIC with MAC 52:54:00:00:00:07: it cannot see the MAC of a NIC bound to vfio-pci => set address = to one of: 0000:3b:00.0 (ens1)",
     );
     // Another network namespace has the interface of this one: it may be the machine's uplink.
     fake.card("0000:00:03.0", Some("virtio-pci"), None, None);
@@ -363,7 +363,7 @@ fn a_card_must_exist_and_be_one() {
     complains(
         &fake,
         PCI,
-        "FAIL 0000:5e:00.1 (8086:1572) is not a network card => set address = to one of: 0000:3b:00.0 (ens1), 0000:3b:00.1",
+        "FAIL 0000:5e:00.1 (8086:1572) is not a NIC => set address = to one of: 0000:3b:00.0 (ens1), 0000:3b:00.1",
     );
 }
 
@@ -371,7 +371,7 @@ fn a_card_must_exist_and_be_one() {
 fn a_card_on_a_kernel_driver_is_refused_with_the_command_that_hands_it_over() {
     let mut fake = FakeHost::bare();
     fake.card("0000:5e:00.1", Some("ixgbe"), Some("ens1"), Some(23));
-    let expected = "FAIL 0000:5e:00.1 (ens1) is on the kernel driver ixgbe => apt install driverctl && driverctl set-override 0000:5e:00.1 vfio-pci and name the card by address = \"0000:5e:00.1\": its kernel name and MAC vanish";
+    let expected = "FAIL 0000:5e:00.1 (ens1) is on the kernel driver ixgbe => apt install driverctl && driverctl set-override 0000:5e:00.1 vfio-pci and name the NIC by address = \"0000:5e:00.1\": its kernel name and MAC vanish";
     for selector in ["address = \"5e:00.1\"", "kernel = \"ens1\"", "mac = \"52:54:00:00:00:01\""] {
         complains(&fake, &format!("kind = \"pci\"\n{selector}"), expected);
     }
@@ -417,7 +417,7 @@ fn the_card_that_carries_the_session_is_never_taken() {
         assert_eq!(
             complaints_in(&fake, PCI, &environment),
             [
-                "FAIL 0000:5e:00.1 is eth0, which carries the default route and your SSH session: refusing to take it => use another card"
+                "FAIL 0000:5e:00.1 is eth0, which carries the default route and your SSH session: refusing to take it => use another NIC"
             ]
         );
     }
@@ -434,7 +434,7 @@ fn a_card_whose_group_holds_the_session_is_never_taken() {
         complains(
             &fake,
             PCI,
-            "FAIL 0000:5e:00.1: IOMMU group 23 also holds 0000:5e:00.0 (eth0: the default route): refusing to take the group => use another card, or another slot",
+            "FAIL 0000:5e:00.1: IOMMU group 23 also holds 0000:5e:00.0 (eth0: the default route): refusing to take the group => use another NIC, or another slot",
         );
     }
 }
@@ -471,7 +471,7 @@ fn a_card_that_is_handed_over_needs_hugepages_and_locked_memory() {
     complains(
         &fake,
         PCI,
-        "FAIL 0000:5e:00.1: only 8MiB may be locked, and the card needs all packet memory locked => set LimitMEMLOCK=infinity in the service unit, or ulimit -l unlimited",
+        "FAIL 0000:5e:00.1: only 8MiB may be locked, and the NIC needs all packet memory locked => set LimitMEMLOCK=infinity in the service unit, or ulimit -l unlimited",
     );
 }
 
@@ -509,7 +509,7 @@ fn a_narrow_slot_is_warned_about() {
     complains(
         &fake,
         PCI,
-        "warn 0000:5e:00.1 runs on 8 of its 16 PCIe lanes => move the card to a x16 slot",
+        "warn 0000:5e:00.1 runs on 8 of its 16 PCIe lanes => move the NIC to a x16 slot",
     );
     // "Unknown", as virtual machines have it.
     fake.write("sys/bus/pci/devices/0000:5e:00.1/current_link_width", "0");
@@ -530,7 +530,7 @@ fn one_card_under_two_names_is_found_out() {
     );
     assert!(report.plan().is_none());
     assert!(report.to_string().contains(
-        "FAIL  interface a      it is the same card as interface x: 0000:5e:00.1   fix: remove [interfaces.x] or [interfaces.a]"
+        "FAIL  interface a      it is the same NIC as interface x: 0000:5e:00.1   fix: remove [interfaces.x] or [interfaces.a]"
     ), "{report}");
 }
 

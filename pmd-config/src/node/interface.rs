@@ -359,9 +359,9 @@ impl Section<'_, '_, '_> {
         let given = ["address", "mac", "kernel"].iter().filter(|key| self.fields.has(key)).count();
         if given != 1 {
             let count = if given == 0 {
-                "does not say which card it is"
+                "does not say which NIC it is"
             } else {
-                "names its card more than once"
+                "names its NIC more than once"
             };
             let message = format!("interfaces.{} {count}", self.name);
             self.fields.error(self.fields.span(), message, HELP);
@@ -369,10 +369,10 @@ impl Section<'_, '_, '_> {
         }
         let (what, selector, span) = match (address, mac, kernel) {
             (Some(At { value, span }), _, _) => {
-                (format!("the card {value}"), PciSelector::Address(value), span)
+                (format!("the NIC {value}"), PciSelector::Address(value), span)
             }
             (_, Some(At { value, span }), _) => {
-                (format!("the card with MAC {value}"), PciSelector::Mac(value), span)
+                (format!("the NIC with MAC {value}"), PciSelector::Mac(value), span)
             }
             (_, _, Some(At { value, span })) => {
                 (format!("the kernel interface {value}"), PciSelector::Kernel(value), span)
@@ -396,7 +396,7 @@ impl Section<'_, '_, '_> {
                 Ok(interface) => (interface, self.fields.span()),
                 Err(reason) => {
                     let message = format!("interfaces.{}: {reason}", self.name);
-                    let help = "add interface = with the kernel's name of it";
+                    let help = "add interface = with its kernel name";
                     self.fields.error(self.fields.span(), message, help);
                     return None;
                 }

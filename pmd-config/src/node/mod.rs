@@ -251,7 +251,7 @@ fn read_cluster(top: &Fields<'_, '_>) -> Option<ClusterListener> {
     section.refuse_the_rest();
     let listen = listen?;
     if advertise.is_none() && listen.ip().is_unspecified() && !section.has("advertise") {
-        let message = format!("cluster.listen: nobody can connect to {}", listen.ip());
+        let message = format!("cluster.listen: other members cannot connect to {}", listen.ip());
         section.error(
             section.span(),
             message,
@@ -274,7 +274,7 @@ fn read_cores(top: &Fields<'_, '_>) -> Cores {
             items.join(",").parse().map_err(|error| format!("cores: {error}"))
         }
         DeValue::Integer(number) => Err(format!(
-            "cores: is {} a CPU or a number of CPUs? A list is text: expected it in quotes",
+            "cores: is {} a CPU or a number of CPUs? Write a list of CPUs in quotes",
             Shortened(&number.to_string())
         )),
         other => {
@@ -336,7 +336,10 @@ fn read_interfaces(top: &Fields<'_, '_>, claims: &mut interface::Claims) -> Vec<
         section.error(
             span.clone(),
             format!("{} interfaces: at most {MAX_INTERFACES} are possible", entries.len()),
-            format!("remove {}: DPDK here is built for no more", entries.len() - MAX_INTERFACES),
+            format!(
+                "remove {}: this build of DPDK supports no more",
+                entries.len() - MAX_INTERFACES
+            ),
         );
     }
     let mut interfaces = Vec::new();

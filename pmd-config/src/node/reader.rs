@@ -208,7 +208,7 @@ impl<'r, 'a> Fields<'r, 'a> {
         if octets > MAX_SOCKET_PATH {
             let path = self.path(key);
             let message = format!(
-                "{path}: the path has {octets} characters, a socket's at most {MAX_SOCKET_PATH}"
+                "{path}: the path has {octets} characters, and a socket path has at most {MAX_SOCKET_PATH}"
             );
             self.error(span, message, "choose a shorter folder, such as /run/sluice");
             return None;

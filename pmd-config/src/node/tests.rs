@@ -83,7 +83,7 @@ fn an_address_that_nobody_can_connect_to_is_refused_with_the_place() {
     refused(
         "[cluster]\nlisten = \"[::]:7400\"\n",
         &[&format!(
-            "1:2 cluster.listen: nobody can connect to ::; listen at one address, or add advertise: {advertise}"
+            "1:2 cluster.listen: other members cannot connect to ::; listen at one address, or add advertise: {advertise}"
         )],
     );
     refused(
@@ -185,7 +185,7 @@ fn bad_cores_are_refused() {
         ("\"all\"", "\"all\" is not a CPU number or a range: expected a list such as \"2,4-7\""),
         ("\"4-2\"", "4-2 is an empty range: write the smaller number first"),
         ("\"2,2\"", "CPU 2 is named twice"),
-        ("4", "is 4 a CPU or a number of CPUs? A list is text: expected it in quotes"),
+        ("4", "is 4 a CPU or a number of CPUs? Write a list of CPUs in quotes"),
         ("[2, 2]", "CPU 2 is named twice"),
         ("true", "expected text, found true or false"),
     ] {
@@ -242,7 +242,7 @@ fn bad_names_and_paths_are_refused() {
     refused(
         &format!("[control]\nsocket = \"{long}\""),
         &[
-            "2:10 control.socket: the path has 108 characters, a socket's at most 107; choose a shorter folder, such as /run/sluice",
+            "2:10 control.socket: the path has 108 characters, and a socket path has at most 107; choose a shorter folder, such as /run/sluice",
         ],
     );
 }
@@ -311,10 +311,10 @@ fn a_kind_must_be_given_and_known() {
 fn a_kind_lacks_what_it_needs() {
     const CARD: &str = "write one of address = \"0000:3b:00.0\", mac = \"..\" or kernel = \"..\"";
     for (section, expected) in [
-        ("kind = \"pci\"", format!("1:13 interfaces.p1 does not say which card it is; {CARD}")),
+        ("kind = \"pci\"", format!("1:13 interfaces.p1 does not say which NIC it is; {CARD}")),
         (
             "kind = \"pci\"\naddress = \"3b:00.0\"\nkernel = \"eth1\"",
-            format!("1:13 interfaces.p1 names its card more than once; {CARD}"),
+            format!("1:13 interfaces.p1 names its NIC more than once; {CARD}"),
         ),
         (
             "kind = \"memif\"",
@@ -367,7 +367,7 @@ fn a_default_kernel_name_must_fit_too() {
     refused(
         "[interfaces.a-name-of-17-char]\nkind = \"tap\"",
         &[
-            "1:13 interfaces.a-name-of-17-char: \"a-name-of-17-char\" has 17 characters, a kernel interface name at most 15; add interface = with the kernel's name of it",
+            "1:13 interfaces.a-name-of-17-char: \"a-name-of-17-char\" has 17 characters, a kernel interface name at most 15; add interface = with its kernel name",
         ],
     );
 }
@@ -393,7 +393,7 @@ fn two_interfaces_cannot_have_the_same_thing() {
         (
             "kind = \"pci\"\naddress = \"3b:00.0\"",
             "kind = \"pci\"\naddress = \"0000:3b:00.0\"",
-            "the card 0000:3b:00.0",
+            "the NIC 0000:3b:00.0",
         ),
         (
             "kind = \"memif\"\nsocket = \"/m\"",
@@ -452,7 +452,9 @@ fn more_interfaces_than_dpdk_drives_are_refused() {
     assert_eq!(good(&many(32)).interfaces.len(), 32);
     refused(
         &many(34),
-        &["65:13 34 interfaces: at most 32 are possible; remove 2: DPDK here is built for no more"],
+        &[
+            "65:13 34 interfaces: at most 32 are possible; remove 2: this build of DPDK supports no more",
+        ],
     );
 }
 

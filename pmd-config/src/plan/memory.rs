@@ -175,7 +175,7 @@ pub(super) fn memory(
     if pages == Pages::Ordinary && amount > host.available {
         findings.fail(
             "memory",
-            format!("need {amount}, only {} can be had without swapping", host.available),
+            format!("need {amount}, only {} is available without swapping", host.available),
             "free memory, raise MemoryMax= of the service, or configure fewer interfaces",
         );
         return None;

@@ -223,7 +223,7 @@ fn memory_that_the_host_does_not_have_is_refused() {
     let fake = FakeHost::bare();
     fake.write("proc/meminfo", "MemAvailable: 10240 kB\n");
     let text = problems(&fake, NULL);
-    assert!(text[0].contains("only 10MiB can be had without swapping"), "{text:?}");
+    assert!(text[0].contains("only 10MiB is available without swapping"), "{text:?}");
 }
 
 #[test]

@@ -175,7 +175,7 @@ fn a_check_beside_a_running_daemon_does_not_call_its_own_things_in_the_way() {
     let first = &report.findings()[0];
     assert_eq!((first.severity, first.subject.as_str()), (Severity::Warn, "daemon"));
     assert!(
-        first.text.contains("sluiced (pid 1) runs with the `control.socket` or `state`"),
+        first.text.contains("sluiced (pid 1) is running with the `control.socket` or `state`"),
         "{report}"
     );
 }

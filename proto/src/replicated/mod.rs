@@ -123,7 +123,7 @@ fn required<'m, T>(path: &str, message: Option<&'m T>) -> Result<&'m T, BadField
 
 /// Octets of a fixed length.
 fn octets<const N: usize>(path: &str, octets: &[u8]) -> Result<[u8; N], BadField> {
-    let why = || bad(path, &format!("{} octets: expected {N}", octets.len()));
+    let why = || bad(path, &format!("{} bytes: expected {N}", octets.len()));
     octets.try_into().map_err(|_| why())
 }
 

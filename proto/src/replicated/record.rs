@@ -102,7 +102,7 @@ fn object_change(path: &str, change: &cluster::record::Object) -> Result<ObjectC
     let before = side("before", change.before.as_ref())?;
     let after = side("after", change.after.as_ref())?;
     if before.is_none() && after.is_none() {
-        return Err(bad(path, &"an object that neither was there nor is"));
+        return Err(bad(path, &"an object that exists neither before nor after the change"));
     }
     Ok(ObjectChange { object, before, after })
 }

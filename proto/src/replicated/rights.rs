@@ -91,7 +91,7 @@ pub(super) fn term(path: &str, message: &cluster::Term) -> Result<Term, BadField
 fn table(path: &str, segment: &Segment) -> Result<Table, BadField> {
     let path = format!("{path}.line_of_vid");
     if segment.line_of_vid.len() != VIDS {
-        let why = format!("{} octets: expected {VIDS}", segment.line_of_vid.len());
+        let why = format!("{} bytes: expected {VIDS}", segment.line_of_vid.len());
         return Err(bad(&path, &why));
     }
     let mut lines = Vec::with_capacity(VIDS);

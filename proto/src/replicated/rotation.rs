@@ -22,7 +22,7 @@ const fn phase_number(phase: RotationPhase) -> i32 {
 fn phase(path: &str, number: i32) -> Result<RotationPhase, BadField> {
     let all = [RotationPhase::Trust, RotationPhase::Reissue, RotationPhase::Retire];
     let found = all.into_iter().find(|phase| phase_number(*phase) == number);
-    found.ok_or_else(|| bad(&format!("{path}.phase"), &format!("{number} is no phase")))
+    found.ok_or_else(|| bad(&format!("{path}.phase"), &format!("{number} is not a phase")))
 }
 
 fn id_to_wire(id: &CaId) -> Bytes {

@@ -35,7 +35,7 @@ pub fn site(path: &str, site: &cluster::Site) -> Result<Topology, BadField> {
         let object = resource::read(&path, object)?;
         let reference = object.reference();
         if topology.put(object).is_some() {
-            return Err(bad(&path, &format!("{reference} stands here a second time")));
+            return Err(bad(&path, &format!("{reference} is listed twice")));
         }
     }
     Ok(topology)

@@ -114,16 +114,14 @@ fn snake(word: &str) -> String {
 fn unknown(path: &str, word: &str, root: &str, fields: &[Field]) -> BadField {
     let (noun, path) = (root.replace('_', " "), Quoted(path));
     if fields.is_empty() {
-        let why = format!(
-            "{path}: there is nothing within a value: name the field before {}",
-            Quoted(word)
-        );
+        let why =
+            format!("{path}: a single value has no fields: name the field before {}", Quoted(word));
         return bad(PATH, &why);
     }
     let all: Vec<_> = fields.iter().map(|field| field.name.as_str()).collect();
     let meant = nearest(word, all.iter().copied());
     let meant = meant.map_or_else(|| ".".to_owned(), |near| format!(": did you mean {near:?}?"));
-    let why = format!("{path} is no field of a {noun}{meant} There are: {}", all.join(", "));
+    let why = format!("{path} is not a field of a {noun}{meant} There are: {}", all.join(", "));
     bad(PATH, &why)
 }
 

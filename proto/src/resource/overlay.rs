@@ -88,7 +88,7 @@ fn underlay_link(path: &str, link: &v1::host::UnderlayLink) -> Read<UnderlayLink
 
 fn route(path: &str, route: &v1::host::Route) -> Read<Route> {
     let bad_prefix = || {
-        let why = "expected a prefix without bits behind its length, such as 198.51.100.0/24";
+        let why = "expected a prefix without host bits, such as 198.51.100.0/24";
         bad(&format!("{path}.to"), &format!("{}: {why}", Quoted(&route.to)))
     };
     let read = Route {
@@ -237,7 +237,7 @@ pub fn tunnel_zone(path: &str, id: Name, zone: &v1::TunnelZone) -> Read<TunnelZo
         raw => u16::try_from(raw).ok().filter(|port| TunnelZone::is_vxlan_port(*port)),
     };
     let udp_port = udp_port.ok_or_else(|| {
-        let why = "expected 1 to 65535, but not 3784 or 4784, which are BFD's";
+        let why = "expected 1 to 65535, but not 3784 or 4784, which BFD uses";
         bad(&at("udp_port"), &format!("{}: {why}", zone.udp_port))
     })?;
     Ok(TunnelZone {

@@ -176,7 +176,7 @@ pub fn gateway_bridge(path: &str, id: Name, gateway: &v1::GatewayBridge) -> Read
             bad(&at("action"), &format!("{}: expected \"pass\" or \"drop\"", Quoted(&entry.action)))
         })?;
         if read.reserved.insert(address, policy).is_some() {
-            return Err(bad(&at("address"), &format!("{address} stands here a second time")));
+            return Err(bad(&at("address"), &format!("{address} is listed twice")));
         }
     }
     Ok(read)
@@ -201,7 +201,7 @@ pub fn trunk(path: &str, id: Name, trunk: &v1::Trunk) -> Read<TrunkPort> {
     let binding = binding(path, &trunk.host, &trunk.interface)?;
     let lag = optional_name(&at("lag"), &trunk.lag)?;
     if binding.is_some() && lag.is_some() {
-        let why = "a trunk is bound to an interface or to a lag: clear one of the two";
+        let why = "a trunk is bound to an interface or to a LAG: clear one of the two";
         return Err(bad(&at("lag"), &why));
     }
     let tpid = match trunk.tpid {
@@ -213,7 +213,7 @@ pub fn trunk(path: &str, id: Name, trunk: &v1::Trunk) -> Read<TrunkPort> {
     };
     let is_nothing = trunk.allowed_none == Some(true);
     if is_nothing && !trunk.allowed.is_empty() {
-        let why = "`allowed` has VIDs all the same: clear one of the two";
+        let why = "`allowed` lists VIDs as well: clear one of the two";
         return Err(bad(&at("allowed_none"), &why));
     }
     let allowed = vids(&at("allowed"), &trunk.allowed)?;
@@ -273,7 +273,7 @@ fn storm_rates(path: &str, control: &v1::StormControl, standard: StormLimits) ->
             None => Ok(standard),
             Some(v1::StormRate { frames_per_second: 0, burst: 0, unlimited: true }) => Ok(None),
             Some(v1::StormRate { unlimited: true, .. }) => {
-                Err(bad(&at("unlimited"), &"there is a rate all the same: clear one of the two"))
+                Err(bad(&at("unlimited"), &"a rate is set as well: clear one of the two"))
             }
             Some(v1::StormRate { frames_per_second: 0, .. }) => {
                 Err(bad(&at("frames_per_second"), &"expected 1 to 4294967295, or `unlimited`"))

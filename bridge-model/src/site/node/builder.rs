@@ -169,7 +169,7 @@ impl Builder {
         let Mapping { mut entries, merged, .. } = mapping;
         let mut keys = BTreeSet::new();
         if let Some((place, key, _)) = entries.iter().find(|(_, key, _)| !keys.insert(key)) {
-            let message = format!("key {} stands twice in one mapping", Shortened(key));
+            let message = format!("key {} appears twice in one mapping", Shortened(key));
             return Err(syntax::error(place, message, "remove one of the two"));
         }
         let mut inherited = Vec::new();
@@ -197,7 +197,7 @@ impl Builder {
     fn alias(&mut self, place: Place, anchor: usize) -> Built<()> {
         // The parser refuses unknown anchors, so one that is missing here is still open.
         let Some((value, size)) = self.anchors.get(&anchor).cloned() else {
-            let message = "this alias is inside the value that it stands for".to_owned();
+            let message = "this alias is inside the value that it refers to".to_owned();
             return Err(syntax::error(&place, message, "refer to an anchor whose value has ended"));
         };
         self.count(&place, size.values)?;
@@ -206,7 +206,7 @@ impl Builder {
         }
         self.aliased_bytes += size.bytes;
         if self.aliased_bytes > ALIASED_MIB_MAX << 20 {
-            let message = format!("aliases stand for more than {ALIASED_MIB_MAX} MiB of text");
+            let message = format!("aliases expand to more than {ALIASED_MIB_MAX} MiB of text");
             return Err(over_limit(&place, message, "use fewer aliases of large values"));
         }
         self.attach(Node { place, value }, size)

@@ -23,8 +23,8 @@ pub(super) fn explain(text: &str, failure: &ScanError) -> Box<SiteError> {
         | ErrorKind::TabInIndentation
         | ErrorKind::TabInPlainScalar => "indent with spaces, not tabs",
         _ => {
-            "a site file is YAML or JSON: check indentation, colons, quotes and brackets up to this \
-             place"
+            "a site file is YAML or JSON: check indentation, colons, quotes and brackets up to \
+             this point"
         }
     };
     error(&place, failure.info(), help)
@@ -63,7 +63,7 @@ impl Stray {
             ),
             Self::CodeFence => ("this is a code fence of Markdown", "remove the lines with ```"),
             Self::NoBreakSpace => (
-                "this is a no-break space (U+00A0), which YAML does not take for a space",
+                "this is a no-break space (U+00A0), which YAML does not treat as a space",
                 "replace each with an ordinary space; they come from web pages and word processors",
             ),
         };

@@ -67,7 +67,7 @@ fn what_is_ambiguous_or_wrong_is_refused_with_its_cause() {
         ("bridges:\n- name:\u{a0}a".to_owned(), "no-break space"),
         ("bridges:\n- name: a\n\u{a0}\u{a0}vni: 1".to_owned(), "no-break space"),
         ("bridges: [{name: grün}]".to_owned(), "ASCII letters"),
-        ("bridges: &a [*a]".to_owned(), "inside the value that it stands for"),
+        ("bridges: &a [*a]".to_owned(), "inside the value that it refers to"),
         ("bridges: [{name: a}]\n\0\0\0".to_owned(), "\\u{0}"),
     ];
     for (text, cause) in table {

@@ -55,9 +55,9 @@ fn tags_are_read_in_order_with_priority() {
 
 #[test]
 fn a_frame_without_a_header_is_shown_as_octets() {
-    check("", "0 octets, no Ethernet header");
-    check("ffff01", "3 octets, no Ethernet header: ff ff 01");
-    check(&ALL[..25], "12 octets, no Ethernet header: ff ff ff ff ff ff 52 54 00 00 00 01");
+    check("", "0 bytes, no Ethernet header");
+    check("ffff01", "3 bytes, no Ethernet header: ff ff 01");
+    check(&ALL[..25], "12 bytes, no Ethernet header: ff ff ff ff ff ff 52 54 00 00 00 01");
 }
 
 #[test]

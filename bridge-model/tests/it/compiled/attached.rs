@@ -152,15 +152,15 @@ fn c8_notes_tell_of_what_keeps_hosts_apart() {
     let no_route = with("to: 0.0.0.0/0", "to: 203.0.113.0/24");
     assert_eq!(
         of(&no_route, &here()),
-        "hosts/b: no underlay link with carrier and no route leads to 198.51.100.3; bring one up, add a route to \
-         hosts/h, or an address of that network to a link of its `underlay`"
+        "hosts/b: no underlay link with carrier and no route leads to 198.51.100.3; bring a link up, add a route to \
+         hosts/h, or add an address in that network to a link of its `underlay`"
     );
     assert_eq!(of(SITE, &down("up0")).lines().count(), 3);
     let no_vni = with("{name: db, vni: 5002}", "{name: db}");
     assert_eq!(
         of(&no_vni, &here()),
-        "bridges/db has ports here and on hosts/b, but no VNI, so the hosts' parts of it are \
-         separate; set `vni` on it"
+        "bridges/db has ports here and on hosts/b, but no VNI, so it is a separate network \
+         on each host; set `vni` on the bridge"
     );
     let apart = with("hosts: [h, b]", "hosts: [b]");
     assert_eq!(
@@ -184,9 +184,11 @@ fn c8_a_missing_way_to_the_kernel_is_told_as_what_it_does() {
     let found = compiled(&topology(&kernel), &view(&["up0", "vm1", "vm2"]));
     assert_eq!(
         notes(&found),
-        ["hosts/h: the node file of this host has no interface tap0, the way of underlay up0 to \
+        [
+            "hosts/h: the node file of this host has no interface tap0, which connects underlay up0 to \
           the kernel: frames for the kernel are dropped, and the gateway itself answers ARP, \
-          neighbour discovery and ping; add tap0 to the node file"]
+          neighbour discovery and ping; add tap0 to the node file"
+        ]
     );
 }
 
@@ -200,7 +202,7 @@ fn a_bridge_whose_tunnels_are_too_narrow_for_ipv6_is_told_of_once() {
             let found = notes(&compiled(&topology(&text), &view));
             assert_eq!(found.len(), expected, "{found:?}");
             let start =
-                "bridges/web: a tunnel of it takes packets of 1279 octets at most, but IPv6";
+                "bridges/web: one of its tunnels carries packets of at most 1279 bytes, but IPv6";
             assert!(found.iter().all(|note| note.starts_with(start)), "{found:?}");
         }
     }

@@ -250,7 +250,7 @@ fn c5_in_stp_transparent_mode_one_host_of_the_site_forwards_all_vlans() {
     }
     let across = notes(&on_h);
     assert_eq!((across.len(), across.last()), (1, notes(&on_a).last()));
-    let start = format!("gatewayBridges/gw forwards on hosts/{winner} alone in mode stp-");
+    let start = format!("gatewayBridges/gw forwards only on hosts/{winner} in mode stp-");
     assert!(
         across[0].starts_with(&start) && across[0].ends_with("trunks on one host"),
         "{across:?}"
@@ -271,7 +271,7 @@ fn c5_in_stp_transparent_mode_one_host_of_the_site_forwards_all_vlans() {
         Some((2..9).map(|v| VlanId::new(v).unwrap()).collect());
     let [note] = &*notes(&compiled(&fewer, &here())) else { panic!() };
     assert!(
-        note.ends_with("; nobody forwards VLANs 2-6, which no trunk of hosts/a carries"),
+        note.ends_with("; no host forwards VLANs 2-6, which no trunk of hosts/a carries"),
         "{note}"
     );
     // Carrier does not count, an administrator's word does.
@@ -318,7 +318,7 @@ fn c6_a_static_mac_on_a_trunk_is_where_its_vlan_is_forwarded() {
         let mut view = down("eth1");
         view.peers_down.insert(name("a"));
         let found = compiled(&site, &view);
-        let is_one = |note: &String| note.contains(&format!("is not in force: {port}"));
+        let is_one = |note: &String| note.contains(&format!("is not in effect: {port}"));
         assert!(found.static_macs.is_empty());
         assert_eq!(notes(&found).iter().filter(|note| is_one(note)).count(), 40);
     }
@@ -386,7 +386,7 @@ fn c6_a_static_mac_on_a_port_of_another_host_or_on_a_tunnel_is_behind_that_peer(
     let found = compiled(&topology(&text), &view);
     assert_eq!(places(&found), ["2:@far", "3:p1", "4:@b"]);
     let [note] = &*notes(&found) else { panic!() };
-    assert!(note.starts_with("staticMacs/web/02:00:00:00:00:01 is not in force: pa"), "{note}");
+    assert!(note.starts_with("staticMacs/web/02:00:00:00:00:01 is not in effect: pa"), "{note}");
     // Where the bridge is not, it is nobody's business.
     let absent = text.replace("bridge: db, host: h", "bridge: lone, host: h");
     assert_eq!(places(&site(&absent)), ["1:@a", "2:@far", "3:p1"]);
@@ -398,8 +398,8 @@ fn c8_a_bridge_without_vni_is_told_of_before_leases_are_given_for_its_vlans() {
     let mut site = gateways("lease");
     site.bridges.get_mut(&name("v1")).unwrap().vni = None;
     let notes = |view: &HostView| notes(&compiled(&site, view)).join("\n");
-    let expected = "bridges/v1 has ports here and on hosts/a, but no VNI, so the hosts' parts of it \
-                    are separate; set `vni` on it";
+    let expected = "bridges/v1 has ports here and on hosts/a, but no VNI, so it is a separate \
+                    network on each host; set `vni` on the bridge";
     let mut view = leased("h", &[("h", Some("a")); 40], &[]);
     assert_eq!(notes(&view), expected);
     view.leases.as_mut().unwrap().rights = Arc::new(Rights::new(Term::default(), None));

@@ -111,7 +111,7 @@ fn what_a_trunk_brings_is_marked_and_a_host_without_carrier_reaches_the_segment_
 fn without_guards_one_host_forwards_and_the_note_says_that_nobody_replaces_it() {
     assert_eq!(notes(&compiled(&ring(), &view("h", &[1]))).len(), 0);
     let [note] = &*notes(&compiled(&ring(), &here())) else { panic!() };
-    assert!(note.contains("alone in mode stp-transparent") && note.contains("witness"), "{note}");
+    assert!(note.contains("forwards only on hosts/") && note.contains("witness"), "{note}");
 }
 
 #[test]

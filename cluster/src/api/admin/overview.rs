@@ -81,9 +81,9 @@ impl Votes {
             );
         }
         format!(
-            "there is no majority ({count}): changes wait, and `sluice status` on each gateway says whether it \
-             still forwards. Start the others, or repair the network to them; if they \
-             are gone for good, see \"A lost majority\" in docs/ops/cluster.md"
+            "there is no majority ({count}): changes wait, and `sluice status` on each gateway \
+             says whether it still forwards. Start the missing voters, or repair the network to \
+             them; if they are gone for good, see \"A lost majority\" in docs/ops/cluster.md"
         )
     }
 
@@ -180,7 +180,8 @@ impl View<'_> {
             if !is_stuck {
                 let (name, program) = (&member.name, program(member));
                 note = format!(
-                    "{note}: see that {program} runs there, or remove it for good (sluice cluster remove {name})"
+                    "{note}: check that {program} is running there, or remove the member \
+                     permanently (sluice cluster remove {name})"
                 );
             }
             notes.push(note);
@@ -192,7 +193,7 @@ impl View<'_> {
         let stranded = stranded(self.state, self.reports);
         let waiting = if is_stuck { Vec::new() } else { self.state.waiting(reaches, &stranded) };
         notes.extend(waiting.iter().map(|waiting| {
-            let doubt = ", unless that runs and only cannot reach the cluster";
+            let doubt = ", unless it is running and only cut off from the cluster";
             format!(
                 "{}: {waiting}{}",
                 waiting.gateway,
@@ -244,7 +245,8 @@ impl View<'_> {
         let mut out = members.iter().filter(|member| !member.voter && member.role != forwards_only);
         let member = out.next().filter(|_| self.status.leader.is_some())?;
         Some(format!(
-            "{} does not vote, because an even number of voters tolerates no more failures than one less: add a witness or a gateway",
+            "{} does not vote, because an even number of voters tolerates no more failures than \
+             one voter fewer: add a witness or a gateway",
             member.name
         ))
     }

@@ -35,13 +35,14 @@ pub(super) async fn drain(
     let member = member(backend, &state, &request.name)?;
     if member.role == MemberRole::Witness {
         let why = format!(
-            "{} is a witness, which forwards nothing: stop it while `sluice cluster status` says that a member may fail",
+            "{} is a witness, which forwards nothing: you can stop it whenever `sluice cluster \
+             status` shows that a member may fail",
             member.name
         );
         return Err(Failure::new(ErrorReason::FieldInvalid, why).with("member", &member.name));
     }
     if !request.force {
-        let forced = ", or accept that they stop: --force";
+        let forced = ", or use --force to accept that these VLANs stop";
         check(backend, &state, (&member, forced)).await?;
     }
     let dark = dark_without(backend, &state, &member);
@@ -55,7 +56,7 @@ pub(super) async fn drain(
     let drain = || backend.state().drained.get(&member.id).map(to_wire);
     if !is_guarded(&state) {
         let note = format!(
-            "nobody takes over without three members that may vote: {name} forwards until it is stopped"
+            "fail-over needs three arbiters, so no host takes over: {name} forwards until it is stopped"
         );
         let (forwarded_vlans, notes) = (forwarded(backend, name), vec![note]);
         let name = name.to_string();
@@ -78,13 +79,13 @@ pub(super) async fn drain(
     }
     let mut notes = Vec::new();
     if member.role == MemberRole::Host {
-        notes.push(format!("{name} is no gateway and had none; its access ports work on"));
+        notes.push(format!("{name} is not a gateway, so there is nothing to drain; its access ports keep forwarding"));
     } else if !dark.is_empty() {
-        notes.push(format!("nobody forwards {} now", in_words(&dark)));
+        notes.push(format!("no host forwards {} now", in_words(&dark)));
     }
     if is_silent {
         notes.push(format!(
-            "{name} is not heard: it forwards by what it knows until it reaches the cluster again"
+            "{name} is unreachable: it keeps forwarding with its last known state until it reaches the cluster again"
         ));
     } else if !is_quiet {
         notes.push(format!(
@@ -93,8 +94,8 @@ pub(super) async fn drain(
     }
     if !is_silent && !has_guards_without(backend, &state, member.id) {
         notes.push(format!(
-            "leave {name} running: without it too few guards answer, and every lease ends. First bring back the member \
-             that `sluice cluster status` misses"
+            "leave {name} running: without it too few arbiters answer, and every lease expires. \
+             First bring back the member that `sluice cluster status` shows as missing"
         ));
     }
     let forwarded_vlans = if is_quiet { 0 } else { forwarded(backend, name).max(1) };
@@ -132,8 +133,8 @@ pub(super) async fn drill(
     check(backend, &state, (&member, "")).await?;
     let vlans = designated(&state, member.id, gateway.as_ref());
     if gateway.is_none() && !vlans.is_empty() && !has_guards_without(backend, &state, member.id) {
-        let remedy = "bring back the member that `sluice cluster status` misses";
-        return Err(refusal(&member, "too few guards would answer to hand over", &vlans, remedy));
+        let remedy = "bring back the member that `sluice cluster status` shows as missing";
+        return Err(refusal(&member, "too few arbiters would answer to hand over", &vlans, remedy));
     }
     backend.propose(Action::Drill { member: member.id, gateway }, author, None).await?;
     let vlans = vlans.iter().map(vlans_to_wire).collect();
@@ -156,7 +157,7 @@ fn of_trunk(state: &Replicated, trunk: &str) -> Result<(String, Option<Name>), F
             let hosts: Vec<String> =
                 hosts.iter().map(|host| format!("`sluice drill failover {host}`")).collect();
             let why = format!(
-                "hosts share trunk {name}: let one of them fail instead, by {}",
+                "several hosts share trunk {name}: run the drill on one of them instead, with {}",
                 hosts.join(" or ")
             );
             Err(Failure::new(ErrorReason::FieldInvalid, why).with("trunk", &name))
@@ -237,13 +238,13 @@ async fn check(
     let is_guarded = is_guarded(state);
     if !dark.is_empty() {
         let remedy = if is_guarded {
-            "bring up another gateway with a trunk for them (`sluice cluster status` says who is missing or \
-             drained)"
+            "bring up another gateway with a trunk for these VLANs (`sluice cluster status` shows \
+             which hosts are missing or drained)"
         } else {
-            "there are not three members that may vote to guard a move: add a witness (`sluice cluster token \
-             --join witness`)"
+            "a switchover needs three arbiters: add a witness (`sluice cluster token --join \
+             witness`)"
         };
-        return Err(refusal(host, "nobody would forward", &dark, &format!("{remedy}{or}")));
+        return Err(refusal(host, "no host would forward", &dark, &format!("{remedy}{or}")));
     }
     let backed = async {
         while !unbacked(&backend.state(), host.id).is_empty() {
@@ -252,7 +253,7 @@ async fn check(
     };
     let patience = (timing(state).steady + READY).min(PATIENCE);
     if tokio::time::timeout(patience, backed).await.is_err() {
-        let remedy = "they have no trunk or no underlay, or have only just come back: see `sluice status` there";
+        let remedy = "the other hosts have no trunk or no underlay, or have only just come back: see `sluice status` on them";
         let vlans = unbacked(&backend.state(), host.id);
         return Err(refusal(
             host,

@@ -62,7 +62,7 @@ pub(super) async fn collect(
     let mut validate_only = false;
     while let Some(chunk) = chunks.message().await.map_err(|status| invalid(status.message()))? {
         if digest.is_some() {
-            return Err(invalid("it goes on after the piece with its digest"));
+            return Err(invalid("data follows the chunk with its digest"));
         }
         if octets.len() + chunk.data.len() > SNAPSHOT_BYTES {
             return Err(invalid(format!("it is larger than {SNAPSHOT_BYTES} bytes")));
@@ -71,9 +71,10 @@ pub(super) async fn collect(
         validate_only |= chunk.validate_only;
         digest = Some(chunk.sha256).filter(|digest| !digest.is_empty());
     }
-    let digest = digest.ok_or_else(|| invalid("its last piece, with its digest, is missing"))?;
+    let digest =
+        digest.ok_or_else(|| invalid("its last chunk, which holds the digest, is missing"))?;
     if Sha256::digest(&octets).as_slice() != digest.as_ref() {
-        return Err(invalid("it does not have the digest that it came with"));
+        return Err(invalid("it does not match its digest"));
     }
     let state = replicated::decode_state(&octets).map_err(invalid)?;
     Ok(Collected { site: state.topology, validate_only })
@@ -110,7 +111,7 @@ pub(super) async fn restore(
         Answer::Refused(refusal) => Err((&refusal).into()),
         Answer::Numbered(_) | Answer::Done => Err(Failure::new(
             ErrorReason::Internal,
-            "the state machine gave an answer that does not fit a restore",
+            "the state machine gave an unexpected answer to a restore",
         )),
     }
 }

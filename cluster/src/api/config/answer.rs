@@ -111,7 +111,7 @@ impl Listed {
     pub(super) fn note(&self) -> Option<String> {
         let v1::OmittedDifferences { added, changed, removed, .. } = self.omitted.as_ref()?;
         Some(format!(
-            "the list is too long for one answer: not shown are {added} objects to add, {changed} to \
+            "the list is too long for one answer: it omits {added} objects to add, {changed} to \
              change and {removed} to remove"
         ))
     }

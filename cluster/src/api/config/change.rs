@@ -238,7 +238,7 @@ impl Changer {
             }
             Answer::Refused(refusal) => Err(refusal.clone().into()),
             Answer::Numbered(_) | Answer::Done => {
-                let message = "the state machine gave an answer that does not fit a change";
+                let message = "the state machine gave an unexpected answer to a change";
                 Err(Failure::new(ErrorReason::Internal, message).into())
             }
         }

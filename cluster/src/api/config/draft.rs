@@ -214,7 +214,9 @@ fn wanted<'a>(
 pub(super) fn steps(request: &v1::BatchChangeRequest) -> Result<Vec<Asked<'_>>, BadField> {
     let count = request.steps.len();
     if count > STEP_LIMIT {
-        let why = format!("{count} steps are more than {STEP_LIMIT}: make several batches of them");
+        let why = format!(
+            "{count} steps exceed the limit of {STEP_LIMIT}: split them into several batches"
+        );
         return Err(bad("steps", &why));
     }
     let step = |(number, step): (usize, &'_ v1::batch_change_request::Step)| {

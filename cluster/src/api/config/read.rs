@@ -211,8 +211,10 @@ fn further_differences(
         if offset.revision <= oldest {
             return compacted(Forgotten { oldest });
         }
-        let why =
-            format!("this member has no revision {}: ask the one that gave it", offset.revision);
+        let why = format!(
+            "this member has no revision {}: ask the member that issued the page token",
+            offset.revision
+        );
         bad("page_token", &why).into()
     })?;
     let summary = summary(state, record);

@@ -61,7 +61,7 @@ impl GatewayConfig for ConfigService {
         let work = async |author| {
             let bytes = request.document.len();
             if bytes > DOCUMENT_BYTES {
-                let why = format!("{bytes} bytes are more than the limit of {DOCUMENT_BYTES}");
+                let why = format!("{bytes} bytes exceed the limit of {DOCUMENT_BYTES}");
                 return Err(bad("document", &why).into());
             }
             // Not of the expected revision: whoever repeats a request has seen what it led to.

@@ -61,7 +61,7 @@ impl Query {
         if text.is_empty() {
             return Ok(T::default());
         }
-        text.parse().map_err(|_| bad(name, &format!("{} is not such a number", Quoted(&text))))
+        text.parse().map_err(|_| bad(name, &format!("{} is not a valid number", Quoted(&text))))
     }
 
     /// A duration such as `90s` or `5m`.

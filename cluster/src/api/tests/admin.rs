@@ -158,7 +158,7 @@ async fn a_host_is_drained_only_if_another_one_could_forward_in_its_place() {
 
     let refused = failure(cluster.drain_host(request()).await.unwrap_err());
     assert_eq!(refused.reason, ErrorReason::NoOtherWay);
-    assert!(refused.message.contains("nobody would forward VLAN 10 of gw"), "{refused}");
+    assert!(refused.message.contains("no host would forward VLAN 10 of gw"), "{refused}");
     assert!(served.member.state().drained.is_empty());
 
     let heard = Heard { report: Report::default(), age: Duration::from_millis(300) };

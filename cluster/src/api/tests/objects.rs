@@ -49,7 +49,8 @@ async fn what_is_refused_comes_with_what_to_do() {
     let mut config = served.config.clone();
 
     let in_use = failure(config.delete_resource(delete("bridges/db")).await.unwrap_err());
-    let expected = "bridges/db: in use by vlanLinks/gw/20; delete that first, or both in one go";
+    let expected =
+        "bridges/db: in use by vlanLinks/gw/20; delete that object first, or both in one change";
     assert_eq!(in_use.message, expected);
     let second = site.replace("vid: 20", "vid: 21");
     let joined = served.apply(document(&second)).await.unwrap_err();

@@ -102,9 +102,9 @@ async fn what_is_asked_wrongly_is_refused_and_changes_nothing() {
 
     check("POST /v1/bridges?validateOnyl=true", &body, 400, "validateOnly").await;
     check("POST /v1/bridges?validateOnly=perhaps", &body, 400, "neither true nor false").await;
-    check("POST /v1/hosts", &body, 400, "does not belong into hosts").await;
+    check("POST /v1/hosts", &body, 400, "does not belong in hosts").await;
     check("POST /v1/bridges", "{", 400, "body").await;
-    check("POST /v1/cities", &body, 404, "is no collection").await;
+    check("POST /v1/cities", &body, 404, "is not a collection").await;
     check("PATCH /v1/bridges/mail", &body, 400, "the path says bridges/mail").await;
     check("GET /v1/bridges?pageSize=many", "", 400, "pageSize").await;
     check("GET /v1/bridges/%ff", "", 400, "not UTF-8").await;

@@ -83,7 +83,10 @@ async fn whoever_answers_for_the_cluster_must_be_of_it() {
     let refused = b.it().join(request).await.unwrap_err();
 
     assert_eq!(refused.reason, ErrorReason::MemberUnreachable, "{refused}");
-    assert!(refused.message.contains("another cluster, or somebody is in between"), "{refused}");
+    assert!(
+        refused.message.contains("another cluster, or the connection is being intercepted"),
+        "{refused}"
+    );
     assert_eq!(other.it().state().members.iter().count(), 1);
 }
 

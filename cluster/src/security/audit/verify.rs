@@ -85,12 +85,14 @@ fn verify_file(path: &Path, found: &mut Verified) -> Result<(), Broken> {
         if found.lines == 0 {
             // What came before the oldest line is gone with its file; the very first follows on nothing.
             if (parsed.sequence == 1) != (parsed.previous == NOTHING) {
-                return Err(bad("its number does not go with what it follows on".to_owned()));
+                return Err(bad(
+                    "its sequence number does not match its link to the previous line".to_owned(),
+                ));
             }
             found.first = parsed.sequence;
         } else if parsed.previous != found.head.digest {
             return Err(bad(
-                "it does not follow on the line before it: that one was altered, or lines were removed or put in".to_owned(),
+                "it does not chain to the previous line: that line was altered, or lines were removed or inserted".to_owned(),
             ));
         } else if Some(parsed.sequence) != found.head.sequence.checked_add(1) {
             return Err(bad(format!(

@@ -19,9 +19,9 @@ async fn members_know_each_other_by_their_certificates() {
             .map_err(|refused| refused.message)
     };
     assert_eq!(check(&CLUSTER.0, 2, 1), Ok(()));
-    assert!(check(&CLUSTER.0, 3, 1).unwrap_err().contains("says it is by member 3"));
+    assert!(check(&CLUSTER.0, 3, 1).unwrap_err().contains("claims to be from member 3"));
     assert!(check(&CLUSTER.0, 2, 4).unwrap_err().contains("for member 4"));
-    assert!(check(&[0; 16], 2, 1).unwrap_err().contains("of cluster 0000"));
+    assert!(check(&[0; 16], 2, 1).unwrap_err().contains("claims cluster 0000"));
     assert!(check(&[], 2, 1).is_err());
 }
 
@@ -34,7 +34,7 @@ async fn a_member_does_not_talk_to_another_one_than_it_called() {
     let (_, connected) = server.meet(client, member_name()).await;
 
     let why = connected.unwrap_err();
-    assert!(why.contains("/member/1, and ") && why.contains("/member/3 was called"), "{why}");
+    assert!(why.contains("/member/1, but ") && why.contains("/member/3 was expected"), "{why}");
 }
 
 #[tokio::test]
@@ -50,7 +50,7 @@ async fn a_stranger_without_certificate_gets_through_the_handshake_and_is_no_mem
     assert!(matches!(accepted.origin(), Origin::Stranger(_)));
     let refused = accepted.origin().member(CLUSTER, now()).unwrap_err();
     assert_eq!(refused.code, tonic::Code::Unauthenticated);
-    assert!(refused.message.contains("no certificate of a member was shown"), "{refused}");
+    assert!(refused.message.contains("no member certificate was presented"), "{refused}");
 }
 
 #[tokio::test]
@@ -61,7 +61,7 @@ async fn a_joining_host_refuses_a_cluster_that_did_not_make_its_token() {
     for pin in [pki::fingerprint(other.peer.certificate()), [0; 32]] {
         let (_, connected) = server.meet(tls::joiner(pin).unwrap(), member_name()).await;
 
-        assert!(connected.unwrap_err().contains("the authority in the token"));
+        assert!(connected.unwrap_err().contains("the CA in the token"));
     }
 }
 
@@ -93,7 +93,7 @@ async fn members_of_another_cluster_are_refused() {
 
     let why = refusal(server.meet(client, member_name()).await.0);
 
-    assert!(why.contains("another authority"), "{why}");
+    assert!(why.contains("an untrusted CA"), "{why}");
 }
 
 #[tokio::test]
@@ -115,7 +115,9 @@ async fn expired_and_future_certificates_are_refused_with_their_date() {
     let mut server = Server::listen(Kind::Peers, &site.member(1)).await;
     let later = WallTime(now().0 + 24 * 3600 * 1000);
 
-    for (at, words) in [(long_ago(), "its certificate expired on 20"), (later, "begins on 20")] {
+    for (at, words) in
+        [(long_ago(), "its certificate expired on 20"), (later, "not valid before 20")]
+    {
         let material = Material::load(site.admit(2, at).member_paths()).unwrap();
         let client = tls::peer_client(&material, site.identity(1)).unwrap();
 
@@ -152,7 +154,7 @@ async fn a_certificate_of_a_member_is_refused_by_the_api() {
 
     let why = refusal(server.meet(site.connector(Some(&member)), host_name()).await.0);
 
-    assert!(why.contains("another authority"), "{why}");
+    assert!(why.contains("an untrusted CA"), "{why}");
 }
 
 #[tokio::test]
@@ -164,7 +166,7 @@ async fn a_certificate_of_a_client_is_refused_by_members() {
     let config = connector(&site.peer, Some(&client));
     let why = refusal(server.meet(config, member_name()).await.0);
 
-    assert!(why.contains("another authority"), "{why}");
+    assert!(why.contains("an untrusted CA"), "{why}");
 }
 
 #[tokio::test]
@@ -177,7 +179,7 @@ async fn the_certificate_of_an_api_server_is_not_one_of_a_client() {
 
     let why = refusal(server.meet(site.connector(Some(&issued)), host_name()).await.0);
 
-    assert!(why.contains("not for this use"), "{why}");
+    assert!(why.contains("the wrong usage"), "{why}");
 }
 
 #[tokio::test]

@@ -172,9 +172,11 @@ fn a_token_makes_a_stranger_a_caller_until_it_expires_or_is_revoked() {
     let caller = ask(&good).unwrap();
     assert_eq!((caller.name.as_str(), caller.role), ("robot", ApiRole::Provisioner));
     assert_eq!(caller.remote, stranger().remote());
-    for (token, words) in
-        [(&old, "the token former expired on 20"), (&unknown, "revoked"), (&join, "something else")]
-    {
+    for (token, words) in [
+        (&old, "the token former expired on 20"),
+        (&unknown, "revoked"),
+        (&join, "another purpose"),
+    ] {
         let refused = ask(token).unwrap_err();
         assert_eq!(refused.code, tonic::Code::Unauthenticated);
         assert!(refused.message.contains(words), "{refused}");

@@ -82,7 +82,7 @@ fn a_size_that_cannot_be_is_refused_with_the_limits() {
     assert_eq!(error, TableError::Size { log2: 16 });
     assert_eq!(
         error.to_string(),
-        "a MAC table of 2^16 buckets cannot be: choose from 2^17 to 2^28"
+        "a MAC table of 2^16 buckets is not possible: choose from 2^17 to 2^28"
     );
     assert!(MacTable::new(29, Seed::predictable(1)).is_err());
     let table = MacTable::new(17, Seed::predictable(1)).unwrap();

@@ -94,12 +94,12 @@ fn an_unknown_path_is_refused_with_the_nearest_that_exists() {
     check("native", "There are: gateway_bridge, host");
     check("native_vids", "did you mean \"native_vid\"?");
     check("storm_control.brodcast", "did you mean \"broadcast\"?");
-    check("bridge.ageing", "no field of a trunk");
+    check("bridge.ageing", "not a field of a trunk");
     check("trunk.lga", "did you mean \"lag\"?");
-    check("", "no field of a trunk");
-    check("native_vid.x", "nothing within a value");
-    check("allowed.first", "nothing within a value");
-    check("trunk", "no field of a trunk");
+    check("", "not a field of a trunk");
+    check("native_vid.x", "a single value has no fields");
+    check("allowed.first", "a single value has no fields");
+    check("trunk", "not a field of a trunk");
 }
 
 #[test]

@@ -142,7 +142,7 @@ fn scalar(field: &Field, value: &Value) -> Result<Option<Value>, String> {
         | (FieldType::Bool, Value::Bool(_))
         | (FieldType::Text, Value::String(_))
         | (FieldType::Enum(_), Value::Number(_)) => return Ok(None),
-        _ => text_of(value).ok_or("expected a text or a number")?,
+        _ => text_of(value).ok_or("expected a string or a number")?,
     };
     let is_not = |expected: &str| format!("{} is not {expected}", Quoted(&text));
     match field_type {
@@ -160,7 +160,7 @@ fn scalar(field: &Field, value: &Value) -> Result<Option<Value>, String> {
         // The digits of `1.10` are lost by now, so only a whole number can stand for a text.
         FieldType::Text if value.is_u64() => Ok(text.as_str().into()),
         FieldType::Text | FieldType::Other | FieldType::Map => {
-            Err(is_not("a text: put it in quotes"))
+            Err(is_not("a string: put it in quotes"))
         }
     }
     .map(Some)
