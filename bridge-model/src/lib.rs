@@ -9,6 +9,7 @@
 
 pub mod capacity;
 pub mod compile;
+pub mod condition;
 pub mod election;
 pub mod fuse;
 pub mod guard;

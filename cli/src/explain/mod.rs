@@ -2,18 +2,18 @@
 //! and that the pages under `docs/ops` are printed from.
 
 mod codes;
-mod conditions;
 mod fields;
 mod markdown;
 mod mistakes;
 mod terms;
 
+use bridge_model::condition::Reason;
 use bridge_model::nearest::nearest;
 use bridge_model::reason::{DropReason, PuntReason};
 use proto::v1::ErrorReason;
 use serde::Serialize;
 
-pub(crate) use self::markdown::drop_reasons;
+pub(crate) use self::markdown::{conditions, drop_reasons};
 use crate::exit::Exit;
 
 /// What sort of word a topic explains.
@@ -34,7 +34,7 @@ pub(crate) enum Sort {
     ExitCode,
     /// A key in a site file.
     SiteField,
-    /// A word of the trade that messages use.
+    /// A technical term that messages use.
     Term,
 }
 
@@ -65,7 +65,7 @@ pub(crate) struct Topic {
     /// Drop reasons: where in the pipeline the frame ended.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) stage: Option<&'static str>,
-    /// Drop reasons: what it says about the network.
+    /// Drop reasons: what it says about the network. Conditions: how bad it is.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) severity: Option<&'static str>,
     /// Fields: what they hold.
@@ -76,9 +76,15 @@ pub(crate) struct Topic {
     pub(crate) default: Option<&'static str>,
     /// What it means.
     pub(crate) meaning: &'static str,
+    /// Conditions: what it means for traffic.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) effect: Option<&'static str>,
     /// What to do about it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) remedy: Option<&'static str>,
+    /// Conditions: when it is raised and cleared, and further background.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub(crate) details: Option<&'static str>,
     /// Errors: the exit code of a command that meets it.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub(crate) exit_code: Option<u8>,
@@ -94,7 +100,9 @@ impl Topic {
             holds: None,
             default: None,
             meaning,
+            effect: None,
             remedy: None,
+            details: None,
             exit_code: None,
         }
     }
@@ -106,9 +114,9 @@ pub(crate) const fn severity_meaning(severity: bridge_model::reason::Severity) -
 
     match severity {
         Severity::Expected => "normal operation: a bridge has to drop such frames",
-        Severity::Config => "something is configured wrongly, here or on the neighbour",
+        Severity::Config => "something is misconfigured, here or on the neighbour",
         Severity::Capacity => "a limit was reached",
-        Severity::Attack => "a station behaves as an attacker or a broken one would",
+        Severity::Attack => "the sender is broken or hostile",
         Severity::Bug => "it should not happen: report it",
     }
 }
@@ -136,6 +144,16 @@ fn of_error(reason: ErrorReason) -> Option<Topic> {
     })
 }
 
+fn of_condition(reason: Reason) -> Topic {
+    Topic {
+        severity: Some(reason.severity().name()),
+        effect: Some(reason.effect()),
+        remedy: Some(reason.remedy()),
+        details: reason.details(),
+        ..Topic::new(reason.word(), Sort::Condition, reason.meaning())
+    }
+}
+
 fn of_exit(exit: Exit) -> Topic {
     Topic {
         remedy: Some(exit.action()),
@@ -151,7 +169,7 @@ pub(crate) fn topics() -> Vec<Topic> {
         .map(|&reason| of_drop(reason))
         .chain(PuntReason::ALL.iter().map(|&reason| of_punt(reason)))
         .chain(errors.filter_map(of_error))
-        .chain(conditions::topics())
+        .chain(Reason::ALL.iter().map(|&reason| of_condition(reason)))
         .chain(mistakes::topics())
         .chain(Exit::ALL.iter().map(|&exit| of_exit(exit)))
         .chain(fields::topics())
@@ -164,25 +182,25 @@ pub(crate) fn topics() -> Vec<Topic> {
 /// there is one.
 pub(crate) fn find(name: &str) -> Result<Vec<Topic>, Option<String>> {
     let topics = topics();
-    let exact: Vec<Topic> = topics.iter().filter(|topic| topic.name == name).cloned().collect();
+    let is_exact = |topic: &&Topic| topic.sort != Sort::Term && topic.name == name;
+    let exact: Vec<Topic> = topics.iter().filter(is_exact).cloned().collect();
     if !exact.is_empty() {
         return Ok(exact);
     }
-    let alike: Vec<Topic> = topics.iter().filter(|topic| matches(topic, name)).cloned().collect();
-    if !alike.is_empty() {
-        return Ok(alike);
-    }
-    let is_last_part = |topic: &&Topic| {
+    let is_key = |topic: &Topic| {
         topic.sort == Sort::SiteField
             && topic.name.rsplit('.').next().is_some_and(|key| key.eq_ignore_ascii_case(name))
     };
-    let parts: Vec<Topic> = topics.iter().filter(is_last_part).cloned().collect();
-    if parts.is_empty() {
+    // A bare key counts unless the name is a code or a whole path. A term such as `vtep` is both.
+    let with_keys = !topics.iter().any(|topic| topic.sort != Sort::Term && matches(topic, name));
+    let is_meant = |topic: &&Topic| matches(topic, name) || with_keys && is_key(topic);
+    let alike: Vec<Topic> = topics.iter().filter(is_meant).cloned().collect();
+    if alike.is_empty() {
         return Err(
             nearest(name, topics.iter().map(|topic| topic.name.as_str())).map(str::to_owned)
         );
     }
-    Ok(parts)
+    Ok(alike)
 }
 
 fn matches(topic: &Topic, name: &str) -> bool {
@@ -201,7 +219,8 @@ fn matches(topic: &Topic, name: &str) -> bool {
             let by_name = Exit::ALL.iter().find(|exit| exit.code().to_string() == topic.name);
             digits == Some(&topic.name) || by_name.is_some_and(|exit| exit.name() == name)
         }
-        Sort::SiteField | Sort::Term => false,
+        Sort::Term => terms::is_named(&topic.name, name),
+        Sort::SiteField => false,
     }
 }
 

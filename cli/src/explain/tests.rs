@@ -21,6 +21,7 @@ fn the_catalogue_is_complete() {
 
     assert_eq!(count(Sort::DropReason), DropReason::COUNT);
     assert_eq!(count(Sort::ConsumedProtocol), PuntReason::COUNT);
+    assert_eq!(count(Sort::Condition), Reason::ALL.len());
     assert_eq!(count(Sort::ExitCode), Exit::ALL.len());
     assert_eq!(count(Sort::Error), ErrorReason::all().count());
     assert!(topics().iter().any(|topic| topic.name == "NO_OTHER_WAY"));
@@ -35,6 +36,11 @@ fn a_name_is_found_in_the_spellings_that_people_use() {
         ("exit-12", "12"),
         ("problems", "12"),
         ("trunks.NATIVE", "trunks.native"),
+        ("lease-lost", "LEASE_LOST"),
+        ("bum", "BUM"),
+        ("designated forwarder", "designated-forwarder"),
+        ("df", "designated-forwarder"),
+        ("ethernet_segment", "Ethernet-segment"),
     ] {
         let names: Vec<String> = find(spelt).unwrap().into_iter().map(|topic| topic.name).collect();
         assert_eq!(names, [name], "{spelt}");
@@ -47,6 +53,16 @@ fn a_bare_key_finds_it_in_every_object() {
         find("macLimit").unwrap().into_iter().map(|topic| topic.name).collect();
 
     assert_eq!(names, ["bridges.macLimit", "trunks.macLimit", "accessPorts.macLimit"]);
+}
+
+#[test]
+fn a_term_does_not_hide_the_key_of_the_same_name() {
+    let names = |name: &str| -> Vec<String> {
+        find(name).unwrap().into_iter().map(|topic| topic.name).collect()
+    };
+
+    assert_eq!(names("vtep"), ["hosts.vtep", "VTEP"]);
+    assert_eq!(names("underlay"), ["hosts.underlay", "underlay"]);
 }
 
 #[test]
@@ -154,30 +170,6 @@ fn the_catalogue_of_fields_is_what_the_model_reads_and_writes() {
         .filter(|path| !path.ends_with("framesPerSecond") && !path.ends_with("burst"))
         .collect();
     assert_eq!(missing, Vec::<&String>::new());
-}
-
-/// The words between quotes on lines that contain `mark`.
-fn quoted<'a>(source: &'a str, mark: &str) -> Vec<&'a str> {
-    source
-        .lines()
-        .filter(|line| line.contains(mark))
-        .filter_map(|line| line.split('"').nth(1))
-        .collect()
-}
-
-#[test]
-fn every_condition_of_the_daemon_can_be_explained_and_no_other() {
-    let source = include_str!("../../../daemon/src/condition.rs");
-    let mut sent: Vec<&str> = quoted(source, " = \"");
-    sent.retain(|word| word.chars().all(|letter| letter.is_ascii_uppercase() || letter == '_'));
-    let explained: Vec<String> = topics()
-        .into_iter()
-        .filter(|topic| topic.sort == Sort::Condition)
-        .map(|topic| topic.name)
-        .collect();
-
-    let sent: BTreeSet<&str> = sent.into_iter().collect();
-    assert_eq!(sent, explained.iter().map(String::as_str).collect(), "see explain/conditions.rs");
 }
 
 #[test]

@@ -154,7 +154,7 @@ fn a_spanning_tree_frame_on_an_access_port_is_reported_until_none_came_for_a_whi
     let closure = Closure {
         reason: Reason::GuardShut,
         object: "ports/t1".to_owned(),
-        message: "it is shut".to_owned(),
+        message: "the port is blocked".to_owned(),
     };
     shared.observed.lock().shut.push(closure);
     assert_eq!(messages(140), [""; 0], "its guard says so");
@@ -196,4 +196,21 @@ fn a_native_vlan_without_a_link_is_told_to_get_one() {
 
     assert_eq!(found.reason, Reason::NotActive);
     assert!(found.remedy.unwrap().starts_with("Add a VLAN link"));
+}
+
+#[test]
+fn a_static_mac_whose_port_is_down_is_told_to_bring_the_port_up() {
+    let shared = host(
+        "hosts: [{name: gw-a}]\n\
+         bridges: [{name: web}]\n\
+         accessPorts: [{name: t1, bridge: web, host: gw-a, interface: vm1, admin: down}]\n\
+         staticMacs: [{bridge: web, mac: '52:54:00:00:00:01', port: t1}]",
+        &["vm1"],
+    );
+
+    let all = conditions(&shared, Duration::ZERO);
+
+    let found = all.into_iter().find(|one| one.reason.word() == "NOT_ACTIVE").unwrap();
+    assert!(found.object.starts_with("staticMacs/web/"), "{found:?}");
+    assert!(found.remedy.unwrap().starts_with("Bring its port up"));
 }

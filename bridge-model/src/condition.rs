@@ -1,0 +1,326 @@
+//! The catalogue of conditions: everything that `sluice status` can report.
+//!
+//! Each condition is declared once, here. The daemon's status, `sluice explain` and
+//! `docs/ops/conditions.md` follow from this list. The daemon decides when a condition holds, and
+//! adds the object and a message.
+
+/// How bad a condition is. A worse severity compares greater.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Severity {
+    /// Normal operation that explains what is seen.
+    Info,
+    /// Something does not work as configured, or soon will not.
+    Warning,
+    /// Frames are lost, or the configuration in force is not the one on disk.
+    Error,
+}
+
+impl Severity {
+    /// The word used in the CLI.
+    pub const fn name(self) -> &'static str {
+        match self {
+            Self::Info => "info",
+            Self::Warning => "warning",
+            Self::Error => "error",
+        }
+    }
+}
+
+macro_rules! optional {
+    () => {
+        None
+    };
+    ($text:literal) => {
+        Some($text)
+    };
+}
+
+macro_rules! conditions {
+    ($($variant:ident = $word:literal, $severity:ident, meaning: $meaning:literal,
+       effect: $effect:literal, remedy: $remedy:literal $(, details: $details:literal)?;)*) => {
+        /// Which condition it is.
+        #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
+        pub enum Reason {
+            $(#[doc = $meaning] $variant,)*
+        }
+
+        impl Reason {
+            /// Every condition, worst first.
+            pub const ALL: &'static [Self] = &[$(Self::$variant),*];
+
+            /// The code used in API, CLI and logs.
+            pub const fn word(self) -> &'static str {
+                match self { $(Self::$variant => $word),* }
+            }
+
+            /// How bad it is.
+            pub const fn severity(self) -> Severity {
+                match self { $(Self::$variant => Severity::$severity),* }
+            }
+
+            /// What is the case.
+            pub const fn meaning(self) -> &'static str {
+                match self { $(Self::$variant => $meaning),* }
+            }
+
+            /// What it means for traffic.
+            pub const fn effect(self) -> &'static str {
+                match self { $(Self::$variant => $effect),* }
+            }
+
+            /// What to do. It has to be right for every cause of the condition.
+            pub const fn remedy(self) -> &'static str {
+                match self { $(Self::$variant => $remedy),* }
+            }
+
+            /// When it is raised and cleared, and whatever else is too long for `sluice status`.
+            pub const fn details(self) -> Option<&'static str> {
+                match self { $(Self::$variant => optional!($($details)?)),* }
+            }
+        }
+    };
+}
+
+conditions! {
+    WorkerStalled = "WORKER_STALLED", Error,
+        meaning: "A worker has not run for a second or more.",
+        effect: "Frames on its interfaces are not forwarded.",
+        remedy: "Find what took its CPU (`top -H`, `sluice check --host`). If the worker does not recover, restart sluiced and report the log.";
+    AccountingDifference = "ACCOUNTING_DIFFERENCE", Error,
+        meaning: "The frame counters do not balance. This is a bug.",
+        effect: "Some frames were not counted as sent, consumed or dropped.",
+        remedy: "Report it with the output of `sluice drops -o json` and `sluice status -o json`.";
+    SiteRefused = "SITE_REFUSED", Error,
+        meaning: "The site file has mistakes or cannot be compiled, so it was not loaded.",
+        effect: "The gateway keeps its previous configuration. After a restart it reads that configuration from the cluster's store.",
+        remedy: "Correct the site file (`sluice check -f FILE` shows the mistakes), then load it: `systemctl reload sluiced` or `kill -HUP $(pidof sluiced)`.";
+    RevisionRefused = "REVISION_REFUSED", Error,
+        meaning: "The cluster has committed a revision that cannot run on this host.",
+        effect: "This host runs an older revision; other hosts may run the newer one.",
+        remedy: "Change what the message names, or roll back: `sluice rollback REVISION`.",
+        details: "The revision is valid for the site and for the member that checked it, but this host lacks something that it needs. The condition clears when a later revision runs here.";
+    StoreUnavailable = "STORE_UNAVAILABLE", Error,
+        meaning: "This member cannot use its copy of the cluster's store.",
+        effect: "Forwarding continues with the last revision. This host refuses changes and does not vote.",
+        remedy: "Do what the message says. sluiced retries every few seconds and needs no restart.",
+        details: "A full or read-only file system is retried until it works. A damaged store has to be removed by hand, and the host then joins again as a new member. A host that was removed from its cluster also reports this.";
+    CertificateExpired = "CERTIFICATE_EXPIRED", Error,
+        meaning: "A certificate or CA that this host uses has expired.",
+        effect: "New connections that depend on it fail, from remote clients or between members. A host that is cut off keeps forwarding with the last site it knew.",
+        remedy: "Do what the message says.",
+        details: "While the expiry cuts this host off, NO_LEADER and MEMBER_SILENT are not reported. See docs/ops/security.md.";
+    NoLeader = "NO_LEADER", Error,
+        meaning: "The cluster has no leader, because a majority of the voters cannot reach each other.",
+        effect: "Changes are refused until there is a leader. Forwarding continues unless LEASE_LOST is also reported.",
+        remedy: "See `sluice cluster status`. Start the missing members, or repair the network between them.",
+        details: "The condition is raised after three seconds, which is longer than an election takes. A standalone host has a leader as long as it can use its store.";
+    LeaseLost = "LEASE_LOST", Error,
+        meaning: "Too few arbiters answer for this host, or for any gateway, to hold a lease.",
+        effect: "A host without a lease does not forward between VLANs and their bridges; in mode `mlag` it only stops sending BUM traffic to its trunks. Another gateway takes over if it reaches a majority of the arbiters.",
+        remedy: "See `sluice cluster status`. Start the missing members, and allow UDP between them on the cluster port.",
+        details: "A gateway that needs a lease reports this after three seconds without one, and shows for how long. Any host that cannot reach a majority of the arbiters also reports this.";
+    VlansWaiting = "VLANS_WAITING", Error,
+        meaning: "The gateways that should forward some VLANs are missing, drained or without a working trunk, and no other gateway may replace them.",
+        effect: "No gateway forwards these VLANs, unless the missing host is running and merely cannot reach the cluster.",
+        remedy: "Bring the host or its trunk back, or return a drained host to service (`sluice undrain NAME`). If a host is gone for good, delete its trunks or set `admin: down` on them, so that another gateway with these VLANs forwards them. If the cluster has no leader to make that change, see \"A lost majority\" in docs/ops/cluster.md.",
+        details: "With three or more members that may vote, this means that no gateway with a trunk for these VLANs is available. With fewer there is no fail-over (NO_FAILOVER), and the message names the host that the VLANs are assigned to.";
+    NotProgrammed = "NOT_PROGRAMMED", Error,
+        meaning: "A worker has not loaded the newest forwarding tables.",
+        effect: "This worker still forwards with the configuration from before the last change.",
+        remedy: "If this lasts for more than a few seconds, restart sluiced and report the log.";
+    InterfaceGone = "INTERFACE_GONE", Error,
+        meaning: "A device in the node file has disappeared since sluiced started.",
+        effect: "Its ports carry no traffic; other ports are not affected.",
+        remedy: "Bring the device back and restart sluiced.";
+    InterfaceAbsent = "INTERFACE_ABSENT", Error,
+        meaning: "A device in the node file was missing when sluiced started.",
+        effect: "Its ports carry no traffic; other ports are not affected.",
+        remedy: "Make the device available (`sluice check --host` says how) and restart sluiced, or remove the interface from the node file.";
+    DropsBug = "DROPS_BUG", Error,
+        meaning: "Drops that point to a bug are increasing.",
+        effect: "Frames are lost.",
+        remedy: "See `sluice drops`, and report the reason with its sample frame.";
+    LinkDown = "LINK_DOWN", Error,
+        meaning: "A port or an underlay link has no carrier, or its LAG has no member in use.",
+        effect: "The port carries no traffic, and the MACs learned on it were flushed.",
+        remedy: "Plug in the cable, bring up the neighbour's port, or set `admin: down` if the port is meant to be down.";
+    LoopCut = "LOOP_CUT", Error,
+        meaning: "Loop detection found that frames sent on one port or VLAN come back on another, and has blocked one of the two.",
+        effect: "The VLAN on this trunk, or this access port, carries no traffic. The other end of the loop and all other VLANs keep forwarding.",
+        remedy: "Remove the second path between the two ports that the message names: a cable, a bridge, or a VLAN on a switch port. The block expires by itself; `admin: down` and then `up` on the port clears it at once.";
+    GuardShut = "GUARD_SHUT", Error,
+        meaning: "BPDU guard (`bpduGuard`) or root guard (`rootGuard`) has blocked a port, or a VLAN on it, because of a spanning tree frame.",
+        effect: "The port, or the VLAN on this trunk, carries no traffic.",
+        remedy: "Turn off spanning tree on the sender that the message names, or correct its priority (`rootGuard`). If the sender belongs there, remove `bpduGuard` or `rootGuard` from the port. The block expires by itself; `admin: down` and then `up` clears it at once.";
+    UnderlayMissing = "UNDERLAY_MISSING", Error,
+        meaning: "This host has tunnels, but no underlay link is configured, or the link's interface is not in the node file.",
+        effect: "No frame reaches another host over that link.",
+        remedy: "Set `underlay` on the host in the site file, or add the interface to the node file and restart sluiced.";
+    AddressConflict = "ADDRESS_CONFLICT", Error,
+        meaning: "Another device uses an underlay IP address of this host.",
+        effect: "Tunnels flap, because neighbours send to whichever device they heard last.",
+        remedy: "Find the device by its MAC address on the switches, and give it or this host another IP address.";
+    TunnelDown = "TUNNEL_DOWN", Error,
+        meaning: "BFD reports that another host or an external VTEP is unreachable.",
+        effect: "No traffic is sent to that peer or accepted from it, and the MACs learned behind it were flushed.",
+        remedy: "See `sluice tunnels NAME -o wide`. Check the underlay between the two, and that the peer is running with BFD on (`bfd`).",
+        details: "If the cluster has lost contact with that host as well, only MEMBER_SILENT is reported, because the fault is not on this host.";
+    TunnelNoRoute = "TUNNEL_NO_ROUTE", Error,
+        meaning: "No underlay link with carrier, and no route, leads to another host or to an external VTEP.",
+        effect: "Frames for that peer are dropped as `tunnel_no_route`.",
+        remedy: "Bring up the underlay link, add a route to this host's `routes`, or add an address in the peer's network to a link of its `underlay`.";
+    NeighborUnresolved = "NEIGHBOR_UNRESOLVED", Error,
+        meaning: "A next hop on the underlay does not answer ARP requests or neighbour solicitations.",
+        effect: "Frames use another next hop if there is one; otherwise they are dropped as `neighbor_unresolved`.",
+        remedy: "See `sluice underlay`. Check the cable, the VLAN of the link and the address of the next hop.";
+    PortWaiting = "PORT_WAITING", Warning,
+        meaning: "A port is bound to an interface that the node file does not have.",
+        effect: "The port carries no traffic until the interface exists.",
+        remedy: "Add the interface to the node file and restart sluiced, or correct `interface` in the site file.";
+    HostUnknown = "HOST_UNKNOWN", Warning,
+        meaning: "This host is not among the hosts of the site.",
+        effect: "No port of the site is bound to this host, so it forwards nothing.",
+        remedy: "Add the host to `hosts` in the site file, or correct `name` in the node file.";
+    BridgeSplit = "BRIDGE_SPLIT", Warning,
+        meaning: "A bridge has ports on several hosts with no tunnel between them: the bridge has no VNI, or the hosts share no tunnel zone.",
+        effect: "Ports of the bridge on different hosts cannot reach each other.",
+        remedy: "Set `vni` on the bridge, and put the hosts into one of `tunnelZones`.";
+    SiteFileEdited = "SITE_FILE_EDITED", Warning,
+        meaning: "The site file was edited on disk and has not been loaded.",
+        effect: "The gateway keeps its previous configuration. Changes are refused so that the edit is not lost.",
+        remedy: "Load the file: `systemctl reload sluiced` or `kill -HUP $(pidof sluiced)`.";
+    SiteFileMissing = "SITE_FILE_MISSING", Warning,
+        meaning: "This host has neither a site file nor a site.",
+        effect: "At the next start this host would have no ports.",
+        remedy: "Create the site with `sluice apply -f FILE`, or correct `site` in the node file.",
+        details: "A host that is about to join a cluster needs no site file. If the file is deleted while there is a site, sluiced writes it again within two seconds.";
+    StateNotWritable = "STATE_NOT_WRITABLE", Warning,
+        meaning: "sluiced cannot write the running configuration to the site file.",
+        effect: "The change is safe in the cluster's store. After a restart, this host would forward with the older site file until it has read the store.",
+        remedy: "Free space on the file systems of the site file and of the `state` directory, and make both writable for sluiced.",
+        details: "sluiced retries every five seconds, and the condition clears when the file is written. Nothing is lost meanwhile: a change is acknowledged only when it is in the cluster's store.";
+    MemberSilent = "MEMBER_SILENT", Warning,
+        meaning: "This host has not heard from another cluster member for several seconds.",
+        effect: "What that member last reported may be out of date. Without a majority of the voters, nothing can be changed.",
+        remedy: "Check that the member is running and reachable. If it is gone for good and a majority is left: `sluice cluster remove NAME`.",
+        details: "Every member reports once a second. The condition is raised after five seconds without a report, or after two if the member's heartbeats are missing too. A member that was removed is not reported.";
+    MemberRefuses = "MEMBER_REFUSES", Warning,
+        meaning: "Another member cannot run a revision that the cluster has committed.",
+        effect: "That member forwards with an older revision, and later changes do not reach its ports.",
+        remedy: "Change what the message names, or roll back: `sluice rollback REVISION`. `sluice status` on that member says more.";
+    CertificateExpiring = "CERTIFICATE_EXPIRING", Warning,
+        meaning: "A certificate or CA that this host uses expires soon.",
+        effect: "None until the date in the message; then connections that depend on it fail.",
+        remedy: "Do what the message says.",
+        details: "The condition is raised in the last quarter of the certificate's lifetime, at most a year ahead. See docs/ops/security.md.";
+    ApiUnserved = "API_UNSERVED", Warning,
+        meaning: "The node file sets an address for the remote API, but sluiced cannot serve the API there.",
+        effect: "Remote clients cannot connect; the local socket works.",
+        remedy: "Do what the message says. sluiced retries every few seconds and needs no restart.",
+        details: "The remote API needs certificates, which a host has after `sluice cluster init` or `sluice cluster join`.";
+    PathMtu = "PATH_MTU", Warning,
+        meaning: "Ports of a bridge accept larger packets than its tunnels can carry.",
+        effect: "Packets that are too large for a tunnel are dropped as `mtu_exceeded`. The sender gets an ICMP error if it uses IPv6 or sets the don't-fragment bit.",
+        remedy: "Lower the MTU of the end hosts to what the tunnels carry, or raise the MTU of the underlay. `mssClamp: true` on the bridge helps TCP only.";
+    LagMemberOut = "LAG_MEMBER_OUT", Warning,
+        meaning: "One or more LAG members carry no traffic.",
+        effect: "The other LAG members carry the traffic, with less bandwidth. If none is left, the trunk is down.",
+        remedy: "See the message for the cause. Plug in the cable, or configure LACP on that switch port as on the others.",
+        details: "The message gives the cause for each LAG member, such as an LACP partner that has timed out, or a link that leads to a different switch than the others.";
+    PvidInconsistent = "PVID_INCONSISTENT", Warning,
+        meaning: "PVST+ frames arrive on a trunk in a different VLAN than they were sent in, so the two VLANs are joined.",
+        effect: "Frames of one VLAN leak into the other, and spanning tree protects neither VLAN.",
+        remedy: "Give both ends of the trunk the same native VLAN (`native` here), or find what rewrites tags between them.",
+        details: "The message names both VLANs and counts the frames. The condition clears 30 seconds after the last one.";
+    StationFlapping = "STATION_FLAPPING", Warning,
+        meaning: "A MAC address is flapping between two ports of a bridge, and is pinned to one of them.",
+        effect: "Frames for the MAC go to the port that it is pinned to. Frames from it are accepted on both ports.",
+        remedy: "Check whether two end hosts share this MAC, or whether one is connected to both ports without a LAG. A loop is reported as LOOP_CUT.",
+        details: "A MAC that moves more than ten times in a second is pinned for 30 seconds. If it is still flapping then, it is pinned again.";
+    BpduOnAccess = "BPDU_ON_ACCESS", Warning,
+        meaning: "Spanning tree frames arrive on an access port, so there is a bridge behind it. Access ports take no part in spanning tree.",
+        effect: "The BPDUs are dropped; other traffic on the port is not affected. If the port leads to the same network as a trunk, there is a loop that spanning tree cannot see.",
+        remedy: "Find the sender (`sluice drops bpdu_on_access` shows a sample frame). Turn off spanning tree there, or connect it to a trunk of a gateway bridge. `bpduGuard: true` blocks the port while BPDUs arrive.",
+        details: "The message names the port and the newest frame. The condition clears 30 seconds after the last BPDU; a bridge usually sends one every two seconds, and at least every ten. The log has one line when the condition is raised and one when it clears.";
+    DropsAttack = "DROPS_ATTACK", Warning,
+        meaning: "Drops that point to an attack or a broken end host are increasing.",
+        effect: "These frames are dropped. At a high rate they may affect other traffic on the port.",
+        remedy: "See `sluice drops`: the sample frame names the sender.";
+    DropsCapacity = "DROPS_CAPACITY", Warning,
+        meaning: "Drops caused by a limit are increasing.",
+        effect: "Frames are lost.",
+        remedy: "See `sluice drops` and `sluice ports`.";
+    ReceiveMissed = "RECEIVE_MISSED", Warning,
+        meaning: "A driver lost frames because its worker was too slow.",
+        effect: "The frames were lost before the gateway saw them, so no drop reason counts them.",
+        remedy: "Give the workers more CPUs (`cores` in the node file), or find what else runs on their CPUs.";
+    MacTableFull = "MAC_TABLE_FULL", Warning,
+        meaning: "The MAC table is at least 90% full.",
+        effect: "The ports with the most MACs stop learning, and frames to unlearned MACs are flooded.",
+        remedy: "Set `macLimit` on the port or bridge that learns the most (`sluice fdb show`).";
+    ControlOverload = "CONTROL_OVERLOAD", Warning,
+        meaning: "Control frames or learn events arrived faster than the control plane could process them.",
+        effect: "Some MACs were learned late, or some control frames were not processed.",
+        remedy: "See `sluice drops` for a port that floods control frames.";
+    NotActive = "NOT_ACTIVE", Warning,
+        meaning: "A native VLAN, a static MAC or a gateway bridge lacks something that it needs in order to work.",
+        effect: "The setting is accepted but does not work as configured; the message says why.",
+        remedy: "For a native VLAN, add a VLAN link for its VID. For a static MAC, bring up its port. For a gateway bridge, set `transit: true`. Or remove the setting.",
+        details: "`sluice status` shows only the remedy for the object concerned.";
+    ConfigWarning = "CONFIG_WARNING", Info,
+        meaning: "`sluice check` warns about an object: it is valid, but cannot carry frames as configured.",
+        effect: "Frames that need this object are not forwarded.",
+        remedy: "Follow the remedy that `sluice status` or `sluice describe` gives for the object. If the object is unused on purpose, do nothing.",
+        details: "A site may hold such objects on purpose, so this does not change the exit code of `sluice status`. The warnings are listed in docs/ops/site-file.md.";
+    NoFailover = "NO_FAILOVER", Info,
+        meaning: "A gateway bridge has trunks on several hosts, but the cluster lacks the three arbiters that fail-over needs.",
+        effect: "If a host fails, the VLANs that it forwards stop until it is back.",
+        remedy: "Add a witness on a third machine: `sluice cluster token --join witness`.",
+        details: "Two hosts cannot tell a dead peer from a broken link. That takes a third member, which need not forward anything.";
+    SingleFailure = "SINGLE_FAILURE", Info,
+        meaning: "A VLAN has a single point of failure: the loss of one host, one trunk or one arbiter would stop it.",
+        effect: "None yet.",
+        remedy: "Give these VLANs a trunk on another gateway, or bring back what is missing or drained.",
+        details: "The message names the VLANs and the failure. A host that is drained or silent, or whose trunk is down, does not count as a second path. The condition is not raised in a cluster with only one gateway.";
+    Drained = "DRAINED", Info,
+        meaning: "An operator has drained a host, so it forwards no VLANs.",
+        effect: "Other gateways forward its VLANs, and the drained host is not a backup forwarder for them. VLANs left without a forwarder are reported as VLANS_WAITING.",
+        remedy: "When the maintenance is done, run `sluice undrain` on that host, or `sluice undrain NAME` on another.";
+    CaRotation = "CA_ROTATION", Info,
+        meaning: "The CAs of the cluster are being replaced.",
+        effect: "The old and the new CAs are both trusted until the rotation is finished.",
+        remedy: "Do what the message says.",
+        details: "The steps of a rotation are in docs/ops/security.md.";
+    OnTrial = "ON_TRIAL", Info,
+        meaning: "A commit-confirmed change is pending, and will be rolled back unless it is confirmed.",
+        effect: "None yet.",
+        remedy: "Keep the change with `sluice confirm`, or undo it with `sluice rollback`.",
+        details: "The message gives the revision and the time left.";
+    Standby = "STANDBY", Info,
+        meaning: "Other trunks of the gateway bridge forward all VLANs of this trunk.",
+        effect: "None: this is what keeps the network free of loops.",
+        remedy: "Nothing.";
+    SharedMedium = "SHARED_MEDIUM", Info,
+        meaning: "A gateway bridge passes data between more than two trunks of this host, so the fabric's spanning tree sees a shared medium.",
+        effect: "None if the switches are configured for it. A switch port that assumes a point-to-point link may start forwarding too early.",
+        remedy: "Set the link type of the switch ports to `shared`, or give each host two trunks of the gateway bridge.";
+    LagPartner = "LAG_PARTNER", Info,
+        meaning: "A LAG is up and has an LACP partner.",
+        effect: "None: the LAG works.",
+        remedy: "Nothing.",
+        details: "The message says how many links are in use, and gives the partner's system ID, priority and key as the switch shows them.";
+    AdminDown = "ADMIN_DOWN", Info,
+        meaning: "A port, or the bridge or gateway bridge that it belongs to, is administratively down.",
+        effect: "The port carries no traffic, as configured.",
+        remedy: "Set `admin: up` on the object to use it.";
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_catalogue_lists_the_worst_conditions_first() {
+        assert!(Reason::ALL.is_sorted_by(|a, b| a.severity() >= b.severity()));
+    }
+}
