@@ -120,14 +120,14 @@ macro_rules! drop_reasons {
 
 drop_reasons! {
     Malformed = "malformed", Admission, Attack,
-        "The frame is shorter than an Ethernet header, or its tag stack is cut off.",
-        "Look at the sample frame and at the receive errors of the port: a failing cable, driver or sender cuts frames.";
+        "The frame is shorter than an Ethernet header, or its tag stack is truncated.",
+        "Look at the sample frame and at the receive errors of the port: a failing cable, driver or sender truncates frames.";
     BufferChained = "buffer_chained", Admission, Bug,
         "The driver delivered one frame in several buffers although buffers are sized for the largest frame.",
-        "Report it with the device kind and the frame length; lower the MTU of the sender meanwhile.";
+        "Report it with the device kind and the frame length. As a workaround, lower the MTU of the sender.";
     BadSource = "bad_source", Admission, Attack,
-        "The source address is a group address or all zero. No station can own it, so it is neither learned nor forwarded.",
-        "Find the sender by the sample frame and repair its driver or its configuration.";
+        "The source MAC is a group address or all zero. No end host can own it, so the MAC is not learned and the frame is not forwarded.",
+        "Find the sender in the sample frame and repair its driver or its configuration.";
     AdminDown = "admin_down", Admission, Config,
         "The port, its bridge or its gateway bridge is administratively down.",
         "Set `admin: up` on the object named in the sample, or unplug the sender.";
@@ -136,7 +136,7 @@ drop_reasons! {
         "Bind a trunk or an access port to this interface, or remove the device from the node file.";
     RxLinkDown = "rx_link_down", Admission, Expected,
         "The frame was still in the receive queue of a device that had lost carrier.",
-        "Nothing, as a rule; a high rate means that the link flaps.";
+        "Usually nothing. A high rate means that the link flaps.";
     StormBroadcast = "storm_broadcast", Admission, Attack,
         "The broadcast rate of the port, or of the VLAN on it, exceeds its storm control limit.",
         "Look for a loop or a broken sender behind the port; raise `stormControl.broadcast` if the rate is legitimate.";
@@ -145,24 +145,24 @@ drop_reasons! {
         "Look for a loop or a broken sender behind the port; raise `stormControl.multicast` if the rate is legitimate.";
     StormUnknown = "storm_unknown", Forward, Attack,
         "The rate of frames to unknown destinations exceeds the storm control limit of the port, or of the VLAN on it.",
-        "Look for a sender that scans addresses or for stations that never answer; raise `stormControl.unknownUnicast` if the rate is legitimate.";
+        "Look for a sender that scans addresses or for destinations that never answer; raise `stormControl.unknownUnicast` if the rate is legitimate.";
     MacLimit = "mac_limit", Learn, Capacity,
-        "The bridge or port has reached its MAC limit, and its policy drops frames from further stations.",
-        "Raise `macLimit`, set its policy to `forward`, or find the station that sends from many addresses.";
+        "The bridge or port has reached its MAC limit, and its policy drops frames from new MACs.",
+        "Raise `macLimit`, set its policy to `forward`, or find the end host that sends from many MACs.";
     BpduOnAccess = "bpdu_on_access", Reserved, Config,
-        "A spanning tree frame arrived on an access port. Bridges are no part of a spanning tree, so it goes nowhere.",
+        "A spanning tree frame arrived on an access port. Access ports take no part in spanning tree, so the frame is not forwarded.",
         "Turn off spanning tree on the attached device, or connect it to a trunk of a gateway bridge.";
     BpduTagged = "bpdu_tagged", Reserved, Config,
         "A spanning tree frame to 01:80:c2:00:00:00 carries a VLAN tag, which no standard bridge sends.",
-        "Find the sender by the sample frame.";
+        "Find the sender in the sample frame.";
     Reserved = "reserved", Reserved, Expected,
         "The destination is a reserved link-local address that a bridge must not forward.",
-        "Nothing, as a rule. To pass it between trunks, name it in the gateway bridge's `reserved` policy.";
+        "Usually nothing. To pass it between trunks, name it in the gateway bridge's `reserved` policy.";
     BpduNoRelay = "bpdu_no_relay", Reserved, Expected,
-        "A spanning tree frame could be passed on in `stp-transparent` mode, but the gateway bridge has no other trunk for it that is up and carries its VLAN.",
+        "A spanning tree frame should be relayed in mode `stp-transparent`, but the gateway bridge has no other trunk that is up and carries its VLAN.",
         "Nothing if the other trunk is down on purpose; otherwise bring it up.";
     BpduRateLimit = "bpdu_rate_limit", Reserved, Attack,
-        "The port sends more control frames than its budget allows.",
+        "Control frames arrive on the port faster than its rate limit allows.",
         "Find the device that floods control frames; a healthy switch sends a few per second and VLAN.";
     VlanReserved = "vlan_reserved", Classify, Config,
         "The tag carries VID 4095, which the standard reserves.",
@@ -174,43 +174,43 @@ drop_reasons! {
         "An untagged frame arrived on a trunk that has no native VLAN.",
         "Set `native` on the trunk, or make the switch tag every VLAN on this port.";
     BadTpid = "bad_tpid", Classify, Config,
-        "The outer tag has another TPID than the trunk is configured for.",
+        "The outer tag has a different TPID than the trunk is configured for.",
         "Set `tpid` on the trunk, or change the switch port.";
     TaggedOnAccess = "tagged_on_access", Classify, Config,
         "A tagged frame arrived on an access port of a bridge that is not transparent.",
         "Remove the tag at the sender, bind the interface as a trunk, or set `transparent: true` on the bridge.";
     TrunkStandby = "trunk_standby", Classify, Expected,
-        "Another trunk of the gateway bridge holds the right to forward this VLAN (mode `lease`), or this host's lease is over.",
-        "Nothing: this is what keeps the network free of loops. If no host forwards the VLAN, see that most of the guards are up and reachable.";
+        "Another trunk of the gateway bridge is the designated forwarder for this VLAN (mode `lease`), or this host's lease has expired.",
+        "Nothing: this is what keeps the network free of loops. If no host forwards the VLAN, check that a majority of the arbiters are up and reachable.";
     LagInactive = "lag_inactive", Classify, Expected,
-        "Data arrived on a member of an aggregation that LACP does not let carry any.",
-        "See `sluice status`, which says why the member is out. Frames that last mean that the switch does not speak LACP on the port.";
+        "Data arrived on a LAG member that LACP has not put into use.",
+        "See `sluice status`, which says why the LAG member is out. If the drops continue, the switch is not running LACP on that port.";
     VlanEntering = "vlan_entering", Classify, Expected,
-        "The VLAN was linked to its bridge a moment ago, and the gateway still looks whether another way joins the two.",
-        "Nothing: this takes a tenth of a second. If the VLAN stays shut, `sluice status` names the other way.";
+        "The VLAN was linked to its bridge a moment ago, and loop detection is still checking for a second path between the two.",
+        "Nothing: this takes a tenth of a second. If the VLAN stays blocked, `sluice status` names the second path.";
     LoopCut = "loop_cut", Classify, Config,
-        "Frames that leave by this place come back by another one, so the gateway has cut this VLAN of the trunk, or this access port.",
-        "See `sluice status`, which names both ports: take away the second way between them. The cut ends by itself.";
+        "Loop detection has blocked this VLAN of the trunk, or this access port, because it is part of a loop.",
+        "See `sluice status`, which names both ports, and remove the second path between them. The block expires by itself.";
     GuardShut = "guard_shut", Classify, Config,
-        "The port, or the VLAN on it, is shut by `bpduGuard` or `rootGuard`: a spanning tree frame arrived that must not come from there.",
-        "See `sluice status`, which names the sender: turn off spanning tree there, or correct its priority. The port opens by itself when such frames stay away.";
+        "The port, or the VLAN on it, is blocked by `bpduGuard` or `rootGuard`, because a spanning tree frame arrived that is not allowed there.",
+        "See `sluice status`, which names the sender: turn off spanning tree there, or correct its priority. The block expires when these frames stop.";
     StaticMacViolation = "static_mac_violation", Learn, Attack,
-        "The source address is configured as static on another port.",
-        "Find the station that uses the address, or correct the static entry.";
+        "The source MAC is configured as static on another port.",
+        "Find the end host that uses the MAC, or correct the static entry.";
     Hairpin = "hairpin", Forward, Expected,
-        "The destination is known behind the port that the frame came in by.",
-        "Nothing, as a rule: the neighbour delivers such frames itself. A high rate means that a switch has aged the address out.";
+        "The destination MAC is behind the port on which the frame arrived.",
+        "Usually nothing: the neighbour delivers such frames itself. A high rate means that a switch has aged the address out.";
     SplitHorizon = "split_horizon", Forward, Expected,
-        "The only way out is another trunk of the same segment, and a frame never returns to its segment.",
-        "Nothing, as a rule. A high rate means that the trunks of this gateway bridge lead to different networks: use `stp-transparent` with transit.";
+        "The only way out is another trunk of the same Ethernet segment, and a frame never returns to the segment that it came from.",
+        "Usually nothing. A high rate means that the trunks of this gateway bridge lead to different networks: use `stp-transparent` with transit.";
     NoDestination = "no_destination", Forward, Expected,
         "The frame has to be flooded, but its bridge has no other port that is up.",
         "Bind or bring up another port of the bridge.";
     NoBuffer = "no_buffer", Forward, Capacity,
         "There was no free buffer for a copy of a flooded frame.",
-        "Raise `memory` in the node file, or find what floods.";
+        "Raise `memory` in the node file, or find the source of the flooding.";
     StormEgress = "storm_egress", Transmit, Attack,
-        "The frame would be flooded out of the port, or of a VLAN on it, and that has sent more broadcasts, multicasts or frames to unknown destinations than its storm control allows.",
+        "The BUM traffic that leaves the port, or a VLAN on it, exceeds its storm control limit.",
         "Look for a loop or a broken sender on the other side: the sample names where the frame came in. Raise the limit in `stormControl` of the port if the rate is legitimate.";
     MtuExceeded = "mtu_exceeded", Transmit, Config,
         "The frame is longer than the egress port's MTU allows.",
@@ -222,26 +222,26 @@ drop_reasons! {
         "The egress device has no carrier.",
         "See `sluice ports`: plug in the cable or start the peer.";
     PuntFull = "punt_full", Reserved, Capacity,
-        "The control plane did not take control frames as fast as they arrived.",
+        "Control frames arrived faster than the control plane could process them.",
         "See `sluice drops`: a port that floods control frames is named there.";
     NotForUs = "not_for_us", Tunnel, Expected,
-        "A frame on the underlay is addressed to another station: its destination MAC is not that of the interface.",
-        "Nothing, as a rule: switches flood what they have not learned. A high rate means a wrong ARP or neighbour entry somewhere.";
+        "A frame on the underlay is addressed to another device: its destination MAC is not that of the interface.",
+        "Usually nothing: switches flood what they have not learned. A high rate means a wrong ARP or neighbour entry somewhere.";
     TunnelUnexpected = "tunnel_unexpected", Tunnel, Config,
-        "A packet on the underlay is for an address or a protocol that this host does not have, or its tunnel is of another kind than the one configured for its sender.",
-        "Compare the sample with the tunnel zone: kind, UDP port, `vtep` of this host. To give other protocols to the kernel set `kernel` on the underlay link.";
+        "A packet on the underlay is for an address or a protocol that this host does not have, or its encapsulation is not the one configured for its sender.",
+        "Compare the sample with the tunnel zone: kind, UDP port, `vtep` of this host. To pass other protocols to the kernel, set `kernel` on the underlay link.";
     TunnelBadHeader = "tunnel_bad_header", Tunnel, Attack,
         "An outer header is broken: truncated, wrong length or version, VXLAN without the I flag, GRE without a key or with an unknown flag or payload.",
-        "Find the sender by the sample frame and repair its tunnel configuration.";
+        "Find the sender in the sample frame and repair its tunnel configuration.";
     TunnelBadChecksum = "tunnel_bad_checksum", Tunnel, Attack,
-        "An outer checksum (IPv4 header, UDP or GRE) is wrong, or is zero over IPv6 where that was not agreed.",
-        "Look for a failing cable or card on the underlay; for zero over IPv6 set `udpChecksum: zero` on the zone or let the sender compute it.";
+        "An outer checksum (IPv4 header, UDP or GRE) is wrong, or is zero over IPv6 where the zone does not allow that.",
+        "Look for a failing cable or NIC on the underlay. For a zero checksum over IPv6, set `udpChecksum: zero` on the zone or make the sender compute it.";
     TunnelFragment = "tunnel_fragment", Tunnel, Config,
-        "The outer packet is a fragment. A tunnel endpoint does not reassemble (RFC 7348 section 4.3).",
-        "Raise the MTU of the underlay, or lower the MTU of the sender's stations; `sluice tunnels` shows the MTU that fits.";
+        "The outer packet is a fragment. A VTEP does not reassemble fragments (RFC 7348 section 4.3).",
+        "Raise the MTU of the underlay, or lower the MTU of the end hosts behind the sender; `sluice tunnels` shows the MTU that fits.";
     VtepUnknown = "vtep_unknown", Tunnel, Config,
-        "The sender of the tunnel packet is neither a host of a tunnel zone nor a tunnel of this site that carries the bridge.",
-        "Add the endpoint as a `tunnels` object, or its bridge to that object's `bridges`; otherwise stop the sender.";
+        "The sender of the tunnel packet is neither a host of a tunnel zone nor an external VTEP that is configured for the bridge.",
+        "Add the VTEP as a `tunnels` object, or its bridge to that object's `bridges`; otherwise stop the sender.";
     VniUnknown = "vni_unknown", Tunnel, Config,
         "No bridge of this host has this VNI (or GRE key).",
         "Compare `vni` of the bridge on both sides. While a bridge is being removed a few such frames are normal.";
@@ -249,16 +249,16 @@ drop_reasons! {
         "The frame inside the tunnel has a VLAN tag, and the bridge is not transparent.",
         "Remove the tag at the sender, or set `transparent: true` on the bridge.";
     TunnelCongested = "tunnel_congested", Tunnel, Capacity,
-        "The outer packet met congestion on the underlay, and the packet inside is of a transport that does not know such marks (RFC 6040 section 4.2).",
-        "Find the congested link of the underlay. Stations that use ECN slow down without a loss.";
+        "The underlay marked the outer packet as congested (ECN), and the inner packet is not ECN-capable (RFC 6040 section 4.2).",
+        "Find the congested link of the underlay. End hosts that use ECN slow down without losing packets.";
     PeerDown = "peer_down", Tunnel, Expected,
-        "The sender of the tunnel packet is considered down (BFD), so nothing is taken from it until both sides agree that it is up.",
-        "See `sluice tunnels`. If this lasts, packets pass in one direction only: look at the underlay between the two.";
+        "BFD reports the sender of the tunnel packet as down, so its packets are refused until both sides agree that the session is up.",
+        "See `sluice tunnels`. If this lasts, packets pass in one direction only: check the underlay between the two.";
     TunnelNoRoute = "tunnel_no_route", Tunnel, Config,
-        "There is no underlay link and no route towards the tunnel endpoint.",
-        "Add a route to this host's `routes`, or an address of the endpoint's network to a link of its `underlay`.";
+        "There is no underlay link and no route towards the remote VTEP.",
+        "Add a route to this host's `routes`, or an address in the VTEP's network to a link of its `underlay`.";
     NeighborUnresolved = "neighbor_unresolved", Tunnel, Capacity,
-        "The next hop towards the tunnel endpoint does not answer ARP or neighbour solicitations (yet). Nothing is queued for it.",
+        "The next hop towards the remote VTEP does not answer ARP or neighbour solicitations (yet). Nothing is queued for it.",
         "See `sluice underlay`: check the cable, the VLAN and the address of the next hop. A few such frames after a start are normal.";
     Shutdown = "shutdown", Transmit, Expected,
         "The worker was stopping and could not send the frame any more.",

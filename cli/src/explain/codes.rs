@@ -9,12 +9,12 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
     Some(match reason {
         ErrorReason::Unspecified => return None,
         ErrorReason::FieldInvalid => (
-            "A field of the request has no acceptable value.",
+            "A field of the request has an invalid value.",
             "Correct the field that the message names.",
         ),
         ErrorReason::SiteInvalid => (
             "The site document contains mistakes. Nothing was changed.",
-            "See all of them, each with its place, with `sluice check -f FILE`.",
+            "Run `sluice check -f FILE` to see each mistake and where it is.",
         ),
         ErrorReason::RevisionMismatch => (
             "The site is not at the expected revision: somebody changed it meanwhile.",
@@ -36,7 +36,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             ("The object does not exist.", "See what exists with `sluice get KIND`.")
         }
         ErrorReason::NotInThisRelease => (
-            "The site model knows this, the data plane of this release does not do it yet.",
+            "The site model accepts this, but the data plane of this release does not implement it.",
             "Leave it out; the message names the object.",
         ),
         ErrorReason::LimitExceeded => (
@@ -48,7 +48,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "Free space on the file system of the `state` folder, then repeat.",
         ),
         ErrorReason::StorageReadOnly => (
-            "The cluster's store may not be written. Nothing was changed; forwarding goes on.",
+            "The cluster's store is not writable. Nothing was changed; forwarding goes on.",
             "Make the `state` folder of the node file writable for the daemon.",
         ),
         ErrorReason::StorageFailed => (
@@ -64,53 +64,54 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
         ),
         ErrorReason::StoreUnavailable => (
             "This member cannot use its store; `sluice status` says why. Nothing was changed; forwarding goes on.",
-            "Ask another member with `--endpoints`, or mend what the condition names.",
+            "Ask another member with `--endpoints`, or fix what the condition names.",
         ),
         ErrorReason::OutcomeUnknown => (
-            "No answer came in time: the change may or may not be made.",
-            "Repeat it with the same request id (`--request-id`): then it is made once.",
+            "No answer came in time: the change may or may not have been made.",
+            "Repeat it with the same request id (`--request-id`), so that the change is made exactly once.",
         ),
         ErrorReason::EtagMismatch => (
             "The object has changed since it was read.",
             "Read it again, and repeat the change with its new etag.",
         ),
-        ErrorReason::ResourceExists => {
-            ("An object of this name exists.", "Update it instead, or choose another name.")
-        }
+        ErrorReason::ResourceExists => (
+            "An object with this name already exists.",
+            "Update it instead, or choose another name.",
+        ),
         ErrorReason::RevisionCompacted => (
             "The revision is no longer in the history.",
-            "See `sluice history` for what is; a watch begins anew with a listing (revision 0).",
+            "See `sluice history` for the revisions that are kept. A watch has to start again with a listing (revision 0).",
         ),
         ErrorReason::TrialPending => (
-            "Another change is on trial, and would be mixed up with this one.",
+            "A commit-confirmed change is pending, and no other change is accepted meanwhile.",
             "Keep it with `sluice confirm`, or undo it with `sluice rollback`, then repeat.",
         ),
         ErrorReason::NothingToConfirm => (
-            "No such change is on trial: it was undone, or never on trial.",
+            "No such commit-confirmed change is pending: it was rolled back, or never needed confirmation.",
             "See `sluice history`; `sluice rollback REVISION` goes back to an older revision.",
         ),
         ErrorReason::Unauthenticated => (
-            "The daemon does not know the client: no certificate or token, or one that is expired, revoked or of another cluster.",
+            "The client sent no certificate or token, or one that is expired, revoked or from another cluster.",
             "Have an administrator issue one: `sluice cluster certificate` or `sluice cluster token`.",
         ),
         ErrorReason::RoleInsufficient => (
-            "The client's role does not allow this, or that of the host that was asked.",
-            "Have an administrator do it, or issue a certificate with a higher role. What concerns members is asked of a gateway or a witness.",
+            "The role of the client, or of the host that was asked, does not allow this.",
+            "Have an administrator do it, or issue a certificate with a higher role. Send requests about cluster membership to a gateway or a witness.",
         ),
         ErrorReason::TokenInvalid => (
             "The token is unknown, expired, used, or for something else.",
-            "Have a member make another: `sluice cluster token`.",
+            "Create a new token on a member: `sluice cluster token`.",
         ),
         ErrorReason::AlreadyAMember => (
-            "This host belongs to a cluster of several already.",
-            "Remove it there first: `sluice cluster remove NAME`.",
+            "This host already belongs to a cluster with other members.",
+            "Remove it from that cluster first: `sluice cluster remove NAME`.",
         ),
         ErrorReason::MemberExists => (
             "Another member has this name.",
             "Remove that one first (`sluice cluster remove NAME`), or give this host another `name` in the node file.",
         ),
         ErrorReason::SiteNotEmpty => (
-            "This host has a site, which that of the cluster would replace.",
+            "This host has its own site, which the cluster's site would replace.",
             "Save it with `sluice export`, then join with `--discard-site`.",
         ),
         ErrorReason::UpgradeRequired => (
@@ -118,7 +119,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "Upgrade, start or remove the members that the message names. See docs/ops/upgrade.md.",
         ),
         ErrorReason::NoOtherWay => (
-            "No other host could forward some VLAN in the place of this one.",
+            "This host has a VLAN that no other gateway could forward.",
             "Do what the message says. `sluice drain NAME --force` accepts that these VLANs stop.",
         ),
         ErrorReason::RotationRefused => (
@@ -126,33 +127,34 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "`sluice cluster credentials` shows what it waits for.",
         ),
         ErrorReason::LastVoter => (
-            "Without this member nobody would vote, and the cluster would end.",
+            "This member is the last voter, and the cluster cannot work without one.",
             "Let another gateway or witness join first.",
         ),
         ErrorReason::NotAVoter => (
             "The member does not vote, so it cannot lead.",
-            "See who does with `sluice cluster status`.",
+            "See `sluice cluster status` for the voters.",
         ),
         ErrorReason::NotInitialised => {
-            ("The cluster has no certificates yet.", "Make them with `sluice cluster init`.")
+            ("The cluster has no certificates yet.", "Create them with `sluice cluster init`.")
         }
         ErrorReason::NoPeerAddress => (
             "The node file does not say where other members reach this host.",
             "Add `[cluster]` with `listen = \"ADDRESS:7400\"` to it, and restart sluiced.",
         ),
         ErrorReason::SnapshotInvalid => (
-            "The file is damaged, of another version, or no snapshot. Nothing was changed.",
+            "The file is damaged, has an unsupported version, or is not a snapshot. Nothing was changed.",
             "Use another copy, made by `sluice cluster snapshot`.",
         ),
         ErrorReason::MemberUnreachable => (
-            "The member that this needs cannot be reached.",
+            "A member that the request needs cannot be reached.",
             "See `sluice cluster status`, and repair the network to it.",
         ),
-        ErrorReason::Overloaded => {
-            ("Too many requests or streams at once.", "Send fewer at a time, and try again later.")
-        }
+        ErrorReason::Overloaded => (
+            "There are too many requests or streams at once.",
+            "Send fewer at a time, and try again later.",
+        ),
         ErrorReason::Internal => (
-            "The daemon did something it should not: a bug.",
+            "The daemon hit an internal error. This is a bug.",
             "Report it with the daemon's log: `journalctl -u sluiced`.",
         ),
     })
@@ -183,7 +185,7 @@ pub(super) const fn consumed(reason: PuntReason) -> &'static str {
             "A BFD control packet of a tunnel peer: `sluice tunnels` shows the session."
         }
         PuntReason::LoopProbe => {
-            "A probe by which gateways find loops: a few small frames per second on every port, never forwarded."
+            "A loop detection probe: a few small frames per second on every port, never forwarded."
         }
         PuntReason::NeighborSuppressed => {
             "An ARP request or neighbour solicitation that was answered where it arrived instead of being flooded (`neighborSuppression`)."

@@ -42,10 +42,10 @@ const MULTIPLIER: &str = "1 to 255";
 const MULTIPLIER_MEANING: &str =
     "How many intervals may pass without a packet before the other end counts as down.";
 
-const BPDU_GUARD: &str = "Whether a spanning tree frame that arrives shuts the port, or its VLAN on a trunk: there is to be no bridge behind it.";
-const STORM: &str = "Limits on broadcast, multicast and unknown unicast frames that arrive here; frames beyond are dropped as storm_broadcast, storm_multicast or storm_unknown.";
-const LIMIT: &str = "How many stations may be learned; static entries do not count.";
-const OVER: &str = "What happens to frames of stations beyond macLimit: forwarded unlearned, or dropped as mac_limit.";
+const BPDU_GUARD: &str = "BPDU guard: a spanning tree frame that arrives blocks the port, or its VLAN on a trunk. Use it where no bridge should be attached.";
+const STORM: &str = "Limits on the BUM (broadcast, unknown unicast, multicast) frames that arrive here; excess frames are dropped as storm_broadcast, storm_multicast or storm_unknown.";
+const LIMIT: &str = "How many MACs may be learned; static entries do not count.";
+const OVER: &str = "What happens to frames from new MACs once macLimit is reached: they are forwarded without learning, or dropped as mac_limit.";
 const HOST: &str = "The host that the port is on, together with `interface`.";
 const INTERFACE: &str =
     "The interface that carries the port, by its name in that host's node file.";
@@ -57,7 +57,7 @@ const FIELDS: &[Field] = &[
         "hosts.vtep",
         "an IP address, or a list of one IPv4 and one IPv6 address",
         "none",
-        "Addresses of its tunnel endpoint: what other hosts send tunnels to. Each is an address of an underlay link, or one that the fabric routes to this host.",
+        "The host's VTEP addresses, to which other hosts send tunnel packets. Each is an address of an underlay link, or one that the fabric routes to this host.",
     ),
     optional(
         "hosts.underlay",
@@ -68,7 +68,7 @@ const FIELDS: &[Field] = &[
     required(
         "hosts.underlay.interface",
         NAME,
-        "The interface, by its name in the host's node file. It may carry a trunk at once, so that a host with one card needs no second.",
+        "The interface, by its name in the host's node file. It may also carry a trunk, so one NIC is enough for a host.",
     ),
     optional(
         "hosts.underlay.vlan",
@@ -79,19 +79,19 @@ const FIELDS: &[Field] = &[
     required(
         "hosts.underlay.addresses",
         "an address with its prefix, such as 192.0.2.1/24, or a list of them",
-        "The host's own addresses on the link, IPv4 or IPv6. What is within their prefixes is reached without a router.",
+        "The host's own addresses on the link, IPv4 or IPv6. Addresses in their subnets are reached without a router.",
     ),
     optional(
         "hosts.underlay.kernel",
         NAME,
         "none",
-        "An interface of the node file, of kind `tap`, that leads to the kernel of the host. Everything on the link that is neither a tunnel's nor BFD of a peer goes there, and what comes from there goes out by the link. The kernel then owns the addresses, so that SSH or a routing daemon can share them.",
+        "An interface of the node file, of kind `tap`, that leads to the kernel of the host. All traffic on the link except tunnel packets and the peers' BFD goes to the kernel, and what the kernel sends goes out on the link. The kernel then owns the addresses, so that SSH or a routing daemon can share them.",
     ),
     optional(
         "hosts.routes",
         "a list",
         "empty",
-        "Ways to addresses that are on none of the host's links; the longest prefix counts.",
+        "Static routes to addresses that are on none of the host's links; the longest prefix wins.",
     ),
     required(
         "hosts.routes.to",
@@ -114,13 +114,13 @@ const FIELDS: &[Field] = &[
         "bridges.vni",
         "1 to 16777215",
         "none",
-        "Its number on the overlay, unique in the site.",
+        "The bridge's VNI on the overlay, unique in the site.",
     ),
     optional(
         "bridges.ageing",
         "10s to 24h, such as 300s or 5m",
         "300s",
-        "How long a learned entry may stay idle before it is forgotten.",
+        "How long a learned entry may stay idle before it ages out.",
     ),
     optional("bridges.macLimit", COUNT, NO_LIMIT, LIMIT),
     optional("bridges.macLimitPolicy", POLICY, "forward", OVER),
@@ -146,7 +146,7 @@ const FIELDS: &[Field] = &[
         "bridges.admin",
         UP_DOWN,
         "up",
-        "Whether it works; frames are dropped as admin_down otherwise.",
+        "The administrative state. While it is `down`, frames are dropped as admin_down.",
     ),
     optional(
         "gatewayBridges",
@@ -159,19 +159,19 @@ const FIELDS: &[Field] = &[
         "gatewayBridges.mode",
         "`lease`, `stp-transparent` or `mlag`",
         "lease",
-        "How several trunks to one physical network share the work: one forwards each VLAN; or all do, and the network's own spanning tree cuts the loop; or they are one multi-chassis aggregation.",
+        "How several trunks to one physical network share the work. In `lease`, each VLAN has one designated forwarder. In `stp-transparent`, all trunks forward and the network's own spanning tree breaks the loop. In `mlag`, they form one multi-chassis LAG.",
     ),
     optional(
         "gatewayBridges.transit",
         "true or false",
         "false",
-        "In mode `stp-transparent`: data, too, passes from trunk to trunk.",
+        "In mode `stp-transparent`: data frames also pass from trunk to trunk.",
     ),
     optional(
         "gatewayBridges.admin",
         UP_DOWN,
         "up",
-        "Whether it works; frames are dropped as admin_down otherwise.",
+        "The administrative state. While it is `down`, frames are dropped as admin_down.",
     ),
     optional(
         "gatewayBridges.reserved",
@@ -198,7 +198,7 @@ const FIELDS: &[Field] = &[
         "trunks.lag",
         NAME,
         "none",
-        "The aggregation that carries it, instead of `host` and `interface`.",
+        "The LAG that carries the trunk, instead of `host` and `interface`.",
     ),
     optional(
         "trunks.allowed",
@@ -216,13 +216,13 @@ const FIELDS: &[Field] = &[
         "trunks.tpid",
         "0x8100 or 0x88a8",
         "0x8100",
-        "The type of the outer tag; frames with the other one are dropped as bad_tpid.",
+        "The TPID of the outer tag; frames with the other one are dropped as bad_tpid.",
     ),
     optional(
         "trunks.admin",
         UP_DOWN,
         "up",
-        "Whether it works; frames are dropped as admin_down otherwise.",
+        "The administrative state. While it is `down`, frames are dropped as admin_down.",
     ),
     optional("trunks.macLimit", COUNT, NO_LIMIT, LIMIT),
     optional("trunks.macLimitPolicy", POLICY, "forward", OVER),
@@ -243,7 +243,7 @@ const FIELDS: &[Field] = &[
         "trunks.stormControl.unknownUnicast",
         RATE,
         NO_LIMIT,
-        "Limit on frames to stations that are in no MAC table.",
+        "Limit on frames to MACs that are not in the MAC table.",
     ),
     optional(
         "trunks.stormControl.perVlan",
@@ -256,7 +256,7 @@ const FIELDS: &[Field] = &[
         "trunks.rootGuard",
         "true or false",
         "false",
-        "Whether the trunk is shut when a spanning tree frame from there names a better root than the other trunks of the gateway bridge hear.",
+        "Root guard: the trunk is blocked when a BPDU on it announces a better root than the other trunks of the gateway bridge receive.",
     ),
     optional(
         "vlanLinks",
@@ -265,7 +265,7 @@ const FIELDS: &[Field] = &[
         "Which VID of a gateway bridge leads into which bridge.",
     ),
     required("vlanLinks.gatewayBridge", NAME, "The gateway bridge; it has one link per VID."),
-    required("vlanLinks.vid", VID, "The VID; of a pair of tags the outer one."),
+    required("vlanLinks.vid", VID, "The VID; with a pair of tags, the outer VID."),
     optional(
         "vlanLinks.innerVid",
         VID,
@@ -288,7 +288,7 @@ const FIELDS: &[Field] = &[
         "accessPorts.admin",
         UP_DOWN,
         "up",
-        "Whether it works; frames are dropped as admin_down otherwise.",
+        "The administrative state. While it is `down`, frames are dropped as admin_down.",
     ),
     optional("accessPorts.macLimit", COUNT, NO_LIMIT, LIMIT),
     optional("accessPorts.macLimitPolicy", POLICY, "forward", OVER),
@@ -303,75 +303,65 @@ const FIELDS: &[Field] = &[
         "lags",
         "a list",
         "empty",
-        "Link aggregations (IEEE 802.1AX), each of which can carry a trunk.",
+        "Link aggregation groups (LAGs, IEEE 802.1AX), each of which can carry a trunk.",
     ),
-    required("lags.name", NAME, "Name of the aggregation."),
+    required("lags.name", NAME, "Name of the LAG."),
     required(
         "lags.members",
         "a list of {host, interface}",
-        "Its member links; those of one that carries a trunk of a gateway bridge in mode mlag may be on several hosts.",
+        "The LAG members. They may be on several hosts if the LAG carries a trunk of a gateway bridge in mode `mlag`.",
     ),
     optional(
         "lags.lacp",
         "active or passive",
         "active",
-        "Who starts to speak LACP: this side, or only the switch.",
+        "Whether this side starts LACP, or only answers the switch.",
     ),
     optional(
         "lags.rate",
         "fast or slow",
         "fast",
-        "How often the switch is to be heard: every second or every 30; three times that ends a link.",
+        "How often the switch is asked to send LACPDUs: every second, or every 30 seconds. A link times out after three such intervals.",
     ),
     optional(
         "lags.minLinks",
         "1 to 65535",
         "1",
-        "How many links there have to be for any to be used.",
+        "How many LAG members have to be available before the LAG comes up.",
     ),
     optional(
         "lags.key",
         "1 to 65535",
         "made from the name",
-        "What the switch knows the aggregation by among those of one system.",
+        "The LACP key, by which the switch tells the LAGs of one system apart.",
     ),
     optional(
         "lags.systemPriority",
         "0 to 65535",
         "32768",
-        "The side with the lower one decides which links stand by.",
+        "The LACP system priority. The side with the lower value decides which links are on standby.",
     ),
     optional(
         "lags.systemId",
         "an individual MAC address",
-        "the least address of the host's interfaces",
-        "What the switch knows this side by.",
+        "the lowest address of the host's interfaces",
+        "The LACP system ID, by which the switch identifies this side.",
     ),
     optional(
         "staticMacs",
         "a list",
         "empty",
-        "Stations whose place is fixed; they win over learned entries.",
+        "MACs that are fixed to a port; they take precedence over learned entries.",
     ),
-    required("staticMacs.bridge", NAME, "The bridge that the station is in."),
-    required("staticMacs.mac", "an individual MAC address", "The station."),
+    required("staticMacs.bridge", NAME, "The bridge that the MAC is in."),
+    required("staticMacs.mac", "an individual MAC address", "The MAC address."),
     required(
         "staticMacs.port",
         NAME,
-        "The trunk, access port or tunnel behind which it is; of any host.",
+        "The trunk, access port or tunnel that the MAC is behind, on any host.",
     ),
-    optional(
-        "staticMacs.vid",
-        VID,
-        "none",
-        "The VID of the link that leads there, if the port is a trunk.",
-    ),
-    optional(
-        "staticMacs.innerVid",
-        VID,
-        "none",
-        "The inner VID of the link that leads there, if it has one.",
-    ),
+    optional("staticMacs.vid", VID, "none", "The VID of the VLAN link, if the port is a trunk."),
+    optional("staticMacs.innerVid", VID, "none", "The inner VID of the VLAN link, if it has one."),
     optional(
         "staticMacs.payloadVid",
         VID,
@@ -382,19 +372,19 @@ const FIELDS: &[Field] = &[
         "tunnelZones",
         "a list",
         "empty",
-        "Hosts that reach each other by tunnels of one kind: each has one to each other.",
+        "Groups of hosts that are joined by a full mesh of tunnels of one kind.",
     ),
     required("tunnelZones.name", NAME, "Name of the zone."),
     required(
         "tunnelZones.kind",
         "`vxlan` or `gre`",
-        "How its hosts wrap frames: VXLAN with the bridge's `vni`, or GRE with the `vni` as key.",
+        "The encapsulation: VXLAN with the bridge's `vni`, or GRE with the `vni` as key.",
     ),
     optional(
         "tunnelZones.hosts",
         "a list of names",
         "empty",
-        "Its hosts, each with a `vtep`. A host may be in several zones, two hosts share at most one.",
+        "Its hosts, each with a `vtep`. A host may be in several zones, but two hosts share at most one.",
     ),
     optional(
         "tunnelZones.ipVersion",
@@ -424,7 +414,7 @@ const FIELDS: &[Field] = &[
         "tunnelZones.bfd",
         BFD,
         "{interval: 100ms, multiplier: 3}",
-        "How hosts watch each other: a host that is not heard is sent nothing, and what was learned behind it is forgotten.",
+        "BFD between the hosts of the zone. When a session goes down, nothing is sent to that host and the MACs learned behind it are flushed.",
     ),
     optional("tunnelZones.bfd.interval", INTERVAL, "100ms", INTERVAL_MEANING),
     optional("tunnelZones.bfd.multiplier", MULTIPLIER, "3", MULTIPLIER_MEANING),
@@ -432,14 +422,14 @@ const FIELDS: &[Field] = &[
         "tunnels",
         "a list",
         "empty",
-        "Tunnels of the hosts of a zone to endpoints that do not run this daemon, such as a Linux or Open vSwitch VXLAN port.",
+        "Tunnels from the hosts of a zone to external VTEPs, which do not run sluiced, such as a Linux or Open vSwitch VXLAN port.",
     ),
     required("tunnels.name", NAME, "Name of the tunnel, unique among all ports and hosts."),
     required("tunnels.zone", NAME, "The zone whose hosts use it, and whose properties it has."),
     required(
         "tunnels.remote",
         "an IP address",
-        "The remote endpoint. Hosts without a `vtep` of its IP version do not use the tunnel.",
+        "The address of the external VTEP. Hosts without a `vtep` of its IP version do not use the tunnel.",
     ),
     optional(
         "tunnels.bridges",
@@ -447,14 +437,19 @@ const FIELDS: &[Field] = &[
         "empty",
         "The bridges that it carries, each with a `vni`. Frames of others are dropped as vtep_unknown.",
     ),
-    optional("tunnels.bfd", BFD, "off", "How the endpoint is watched; it has to speak BFD then."),
+    optional(
+        "tunnels.bfd",
+        BFD,
+        "off",
+        "BFD with the external VTEP, which then has to run BFD too.",
+    ),
     optional("tunnels.bfd.interval", INTERVAL, "100ms", INTERVAL_MEANING),
     optional("tunnels.bfd.multiplier", MULTIPLIER, "3", MULTIPLIER_MEANING),
     optional(
         "failover",
         "{heartbeatInterval: 5ms, multiplier: 4}",
         "these values",
-        "The fail-over timers of the whole site. A lease lasts the interval times the multiplier, 30s at most; a backup takes over about 1.2 leases after its forwarder was last heard.",
+        "The fail-over timers of the whole site. A lease lasts the interval times the multiplier, 30s at most; the backup takes over about 1.2 leases after the last heartbeat of the designated forwarder.",
     ),
     optional(
         "failover.heartbeatInterval",

@@ -7,47 +7,50 @@ use super::{Sort, Topic};
 const MISTAKES: &[(&str, &str)] = &[
     ("syntax", "The text is neither YAML nor JSON."),
     ("document_limit", "The text is nested too deeply, or is too large with its aliases expanded."),
-    ("unknown_key", "A key is not known. A misspelt key would be ignored silently otherwise."),
-    ("missing_key", "A key without default is missing."),
+    (
+        "unknown_key",
+        "A key is unknown. It is refused so that a misspelt key is not silently ignored.",
+    ),
+    ("missing_key", "A required key is missing."),
     ("value", "A value is of the wrong kind or out of range."),
     ("duplicate", "Two objects of one kind have the same name."),
     ("missing_reference", "An object names another one that does not exist."),
-    ("in_use", "An object is to be removed that another one names."),
+    ("in_use", "An object cannot be removed while another one refers to it."),
     (
         "port_name_taken",
-        "A trunk, an access port and a tunnel, or a tunnel and a host, have the same name. Each is named in one space with the others, so that a name says which one is meant.",
+        "A trunk, an access port and a tunnel, or a tunnel and a host, have the same name. They share one namespace, so that a name identifies exactly one of them.",
     ),
     (
         "vni_taken",
         "Two bridges have the same VNI, which would make them one network on the overlay.",
     ),
-    ("vtep_taken", "Two tunnel endpoints have the same address."),
+    ("vtep_taken", "Two VTEPs have the same address."),
     (
         "vlan_taken",
-        "A VID is linked as a whole and by pairs of tags at once. One VID of a gateway bridge leads to one bridge, since a second path for the same frames would be a loop.",
+        "A VID is linked both on its own and as the outer VID of a pair of tags. One VID of a gateway bridge leads to one bridge, since a second path for the same frames would be a loop.",
     ),
     (
         "join_needed",
         "A bridge has two links to one gateway bridge. That joins two VLANs into one network, so it has to be asked for with `join: true`.",
     ),
     ("interface_taken", "Two trunks, or two access ports, are bound to one interface."),
-    ("lag_taken", "Two trunks are bound to one aggregation."),
+    ("lag_taken", "Two trunks are bound to one LAG."),
     (
         "untagged_taken",
         "Untagged frames of one interface are claimed by the native VLAN of a trunk and by an access port.",
     ),
     ("native_not_allowed", "The native VID of a trunk is not in its allowed list."),
-    ("mlag_needs_lag", "A trunk of a gateway bridge in mode `mlag` is not on an aggregation."),
+    ("mlag_needs_lag", "A trunk of a gateway bridge in mode `mlag` is not on a LAG."),
     (
         "lag_needs_mlag",
-        "A trunk is on an aggregation with members on several hosts, and its gateway bridge is not in mode `mlag`, in which these hosts share the work.",
+        "A trunk is on a LAG that spans several hosts, but its gateway bridge is not in mode `mlag`, which such a LAG needs.",
     ),
     (
         "mlag_vid_twice",
-        "Two trunks of a gateway bridge in mode `mlag` carry one VID. They lead to one segment, so that would be a loop.",
+        "Two trunks of a gateway bridge in mode `mlag` carry one VID. They belong to one Ethernet segment, so that would be a loop.",
     ),
-    ("lag_too_narrow", "An aggregation needs more links (`minLinks`) than it has members."),
-    ("lag_too_wide", "An aggregation has members on more than 8 hosts."),
+    ("lag_too_narrow", "The `minLinks` of a LAG is greater than its number of LAG members."),
+    ("lag_too_wide", "A LAG spans more than 8 hosts."),
     ("transparent_link", "A VLAN link leads to a transparent bridge, whose tags are payload."),
     (
         "transit_needs_mode",
@@ -55,64 +58,64 @@ const MISTAKES: &[(&str, &str)] = &[
     ),
     (
         "pass_needs_mode",
-        "A reserved address is to pass between trunks that lead to one segment, where it would come back.",
+        "A reserved address is set to `pass` between trunks of one Ethernet segment, so its frames would loop back.",
     ),
     (
         "no_policy_address",
-        "A policy names an address whose fate the standard fixes, or one that is not reserved.",
+        "A policy names an address whose handling the standard fixes, or one that is not reserved.",
     ),
     ("static_elsewhere", "A static MAC names a port that does not lead to its bridge."),
-    ("static_needs_vid", "A static MAC behind a trunk does not say behind which VID."),
+    ("static_needs_vid", "A static MAC behind a trunk has no `vid`."),
     (
         "static_wrong_vid",
         "A static MAC names a VID that does not lead to its bridge on that trunk.",
     ),
     ("no_payload_vid", "A static MAC has a payload VID, but its bridge is not transparent."),
-    ("host_without_vtep", "A host of a tunnel zone has no tunnel endpoint address."),
+    ("host_without_vtep", "A host of a tunnel zone has no VTEP address."),
     ("bridge_without_vni", "A bridge on a tunnel has no VNI."),
-    ("out_of_range", "A number is out of the range that its field has."),
+    ("out_of_range", "A number is outside the range of its field."),
     (
         "not_a_host_address",
-        "An address of the underlay is a multicast, broadcast, loopback or link-local one, or that of a prefix, and so not that of one machine.",
+        "An underlay address is a multicast, broadcast, loopback, link-local or network address, so it cannot belong to one machine.",
     ),
     (
         "address_taken",
-        "Two machines, or two links of one, have the same address. A host's own tunnel endpoint may be an address of one of its links.",
+        "Two machines, or two links of one, have the same address. A host's own VTEP address may be an address of one of its links.",
     ),
     ("listed_twice", "A list names the same thing twice."),
     ("underlay_twice", "A host has two underlay links on the same VLAN of one interface."),
-    ("underlay_without_address", "An underlay link has no address, so nothing can be sent by it."),
+    ("underlay_without_address", "An underlay link has no address, so it cannot send anything."),
     (
         "underlay_untagged_taken",
-        "An untagged underlay link is on an interface whose untagged frames belong to an access port, to a trunk's native VLAN or to an aggregation.",
+        "An untagged underlay link is on an interface whose untagged frames belong to an access port, to a trunk's native VLAN or to a LAG.",
     ),
     (
         "underlay_vlan_taken",
-        "An underlay link is on a VLAN that a port of the same interface carries: a trunk by its allowed list, a VLAN link or its native VLAN; an access port of a transparent bridge; or an aggregation.",
+        "An underlay link is on a VLAN that a port of the same interface carries: a trunk by its allowed list, a VLAN link or its native VLAN; an access port of a transparent bridge; or a LAG.",
     ),
     (
         "underlay_tpid",
-        "An underlay VLAN, which is tagged 0x8100, is next to a trunk whose tags are 0x88a8. One interface speaks one of the two.",
+        "An underlay VLAN, which is tagged 0x8100, shares an interface with a trunk whose tags are 0x88a8. An interface can use only one TPID.",
     ),
     (
         "kernel_taken",
-        "The interface to the kernel of an underlay link carries a port, another underlay link, or serves two links.",
+        "The `kernel` interface of an underlay link also carries a port or an underlay link, or is the `kernel` interface of two links.",
     ),
     ("route_twice", "A host has two routes to the same prefix."),
     ("next_hop_count", "A route has no next hop, or more than eight."),
-    ("next_hop_family", "The next hop of a route is of the other IP version than its prefix."),
+    ("next_hop_family", "The next hop of a route has a different IP version than its prefix."),
     (
         "next_hop_off_link",
-        "The next hop of a route is within no prefix of the host's underlay links, so it cannot be reached.",
+        "The next hop of a route is not in any subnet of the host's underlay links, so it cannot be reached.",
     ),
     ("next_hop_own", "The next hop of a route is an address of the host itself."),
     (
         "zones_overlap",
-        "Two hosts are in two tunnel zones together. They would have two tunnels to each other, and every flooded frame would arrive twice.",
+        "Two hosts share two tunnel zones. They would have two tunnels to each other, and every flooded frame would arrive twice.",
     ),
     (
         "host_without_family",
-        "A host of a tunnel zone has no tunnel endpoint address of the zone's IP version.",
+        "A host of a tunnel zone has no VTEP address of the zone's IP version.",
     ),
     (
         "no_common_family",
@@ -124,11 +127,11 @@ const MISTAKES: &[(&str, &str)] = &[
     ),
     (
         "remote_taken",
-        "Two tunnels lead to the same endpoint, so it could not be told by which a frame came.",
+        "Two tunnels lead to the same VTEP, so a received frame could belong to either.",
     ),
     (
         "remote_unreachable",
-        "No host of the tunnel's zone has a tunnel endpoint address of the remote's IP version.",
+        "No host of the tunnel's zone has a VTEP address of the remote's IP version.",
     ),
 ];
 
@@ -136,7 +139,7 @@ const MISTAKES: &[(&str, &str)] = &[
 pub(super) fn topics() -> impl Iterator<Item = Topic> {
     MISTAKES.iter().map(|(code, meaning)| Topic {
         remedy: Some(
-            "Follow the help below the message: `sluice check -f FILE` shows every place.",
+            "Follow the help below the message: `sluice check -f FILE` shows every mistake and where it is.",
         ),
         exit_code: Some(crate::exit::Exit::Invalid.code()),
         ..Topic::new(*code, Sort::Mistake, meaning)
