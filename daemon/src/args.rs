@@ -7,7 +7,7 @@ use clap::{Parser, ValueEnum};
 /// The Sluice gateway daemon: bridges VLANs of a physical network to bridges of an overlay.
 ///
 /// It reads the node file, brings up the devices named there, and serves the API on a local socket.
-/// SIGHUP reads the site file again, SIGTERM stops without losing a frame that was accepted.
+/// SIGHUP reloads the site file. SIGTERM stops the daemon without losing a frame that it has accepted.
 #[derive(Debug, Parser)]
 #[command(name = "sluiced", version, after_help = AFTER)]
 pub struct Args {
@@ -18,7 +18,8 @@ pub struct Args {
     /// if there are problems.
     #[arg(long)]
     pub check_host: bool,
-    /// Take trunks down if the process at the other end of standard input dies: `sluiced` starts this itself.
+    /// Run as the link watchdog, which takes trunks down if the process at the other end of standard
+    /// input dies. `sluiced` starts this itself.
     #[arg(long, hide = true, exclusive = true)]
     pub guard_carrier: bool,
     /// How to print the findings.

@@ -50,7 +50,7 @@ pub fn run(node_path: &Path) -> Result<(), Ending> {
     let mut guard = Guard::start().map_err(|why| error(&why))?;
     let engine = Engine::start(node_path)?;
     if let Err(why) = rte_rs::lock_code() {
-        tracing::warn!(%why, "the program's code may leave memory, and a takeover wait for the disk: allow it to lock memory (LimitMEMLOCK=infinity)");
+        tracing::warn!(%why, "cannot lock the program's code in memory, so a takeover may wait for the disk: allow sluiced to lock memory (LimitMEMLOCK=infinity)");
     }
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .worker_threads(2)
@@ -119,7 +119,7 @@ async fn drain(leases: &Keeper) {
         tokio::time::sleep(linger.max(leases.switchover_left())).await;
     };
     if tokio::time::timeout(DRAIN + leases.timing().slack * 4, handed_over).await.is_err() {
-        tracing::warn!("nobody took over what this host forwards");
+        tracing::warn!("no other gateway took over the VLANs of this host");
     }
 }
 

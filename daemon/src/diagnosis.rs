@@ -170,10 +170,10 @@ fn ports(shared: &Shared, site: &SiteView, observed: &Observed, list: &mut Vec<C
             }
             PortState::LinkDown if is_drained(port) => continue,
             PortState::LinkDown => {
-                (Reason::LinkDown, format!("no link of aggregation {} is in use", port.interface))
+                (Reason::LinkDown, format!("no link of LAG {} is in use", port.interface))
             }
             PortState::AdminDown => {
-                (Reason::AdminDown, "it, or what it belongs to, is set to `admin: down`".to_owned())
+                (Reason::AdminDown, "the port or its bridge is set to `admin: down`".to_owned())
             }
             // Where nobody forwards, that is what is to be known.
             PortState::Standby
@@ -233,9 +233,9 @@ const fn remedy(note: &Note) -> Option<&'static str> {
         Note::StaticNotInForce { .. } => Some(
             "Bring its port up (`sluice ports`, `sluice tunnels`), correct `port`, or remove the entry.",
         ),
-        Note::TreeWithoutTransit { .. } => {
-            Some("Set `transit: true` on the gateway bridge, or give each host one trunk of it.")
-        }
+        Note::TreeWithoutTransit { .. } => Some(
+            "Set `transit: true` on the gateway bridge, or give each host only one of its trunks.",
+        ),
         Note::NativeUnlinked { .. } => {
             Some("Add a VLAN link for that VID, or remove `native` from the trunk.")
         }
@@ -326,7 +326,7 @@ fn overload(observed: &Observed, list: &mut Vec<Condition>) {
     });
     if lost > 0.0 {
         let message =
-            format!("{lost:.0} learn events or copies of control frames per second were not taken");
+            format!("{lost:.0} learn events or copies of control frames per second were lost");
         list.push(Condition::new(Reason::ControlOverload, HOST, message));
     }
 }

@@ -167,7 +167,7 @@ fn devices(
     let prefix = file_prefix(node, &name);
     let removed = lock.clean_up(node, &prefix, &node::environment()).map_err(|why| error(&why))?;
     for path in removed {
-        tracing::info!(path = %path.display(), "removed what a dead predecessor left");
+        tracing::info!(path = %path.display(), "removed what an earlier sluiced left behind");
     }
     let plan = check(node, &host)
         .into_plan()
@@ -372,7 +372,7 @@ fn assemble(
 /// Gives the learner its first image, and tells of static stations that find no place.
 fn install(learner: &mut Learner, image: &Arc<Image>, compiled: &Compiled, now: Duration) {
     for ((_, _, mac), refusal) in learner.install(image, &compiled.static_macs, now) {
-        tracing::error!(%mac, %refusal, "static MAC has no place in the table");
+        tracing::error!(%mac, %refusal, "no room for a static MAC in the MAC table");
     }
 }
 

@@ -283,7 +283,7 @@ impl Keeper {
             let held_up = self.thread.get().map(|thread| thread.overview().held_up);
             tracing::warn!(
                 ?held_up,
-                "this host has lost its leases, and forwards again in the next term"
+                "this host has lost its leases, and cannot forward until the next assignment"
             );
         }
         names.iter().map(|host| Scope::Port(Name::of_peer(host))).collect()

@@ -25,7 +25,7 @@ pub fn read(path: &Path) -> Result<NodeFile, Ending> {
             _ => Exit::Error,
         };
         let path = path.display();
-        let message = format!("{path}: cannot read the node file: {error}; name it by --config");
+        let message = format!("{path}: cannot read the node file: {error}; name it with --config");
         Ending { exit, message }
     })?;
     NodeFile::parse(&path.display().to_string(), &text)

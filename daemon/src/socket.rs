@@ -41,7 +41,7 @@ pub fn listen(path: &Path, group: Option<&str>) -> Result<(UnixListener, SocketF
     let temporary = PathBuf::from(temporary);
     match fs::remove_file(&temporary) {
         Err(refused) if refused.kind() != io::ErrorKind::NotFound => {
-            return Err(error("clear the place of")(refused));
+            return Err(error("remove the stale temporary file of")(refused));
         }
         _ => {}
     }

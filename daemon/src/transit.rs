@@ -61,7 +61,7 @@ fn set(interfaces: &[Interface], id: InterfaceId, link: Link) -> bool {
     if let Err(error) = &done {
         tracing::warn!(
             interface = %interface.name, %error,
-            "a switch may forward by this trunk before it knows the way: set its port down and up once"
+            "cannot toggle the link of this trunk, so the switch may forward on it before spanning tree converges: set the switch port down and up once"
         );
     }
     done.is_ok()

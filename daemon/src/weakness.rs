@@ -143,7 +143,7 @@ fn points(
             (1, _) => only(&ways),
             _ if !needed.is_empty() => {
                 let names: Vec<&str> = needed.into_iter().map(Name::as_str).collect();
-                format!("host {} fails: the aggregation needs its links", names.join(" or "))
+                format!("host {} fails: the LAG needs its links", names.join(" or "))
             }
             (_, Some(few)) => few.clone(),
             (_, None) => continue,
@@ -187,7 +187,7 @@ fn too_few_guards(state: &Replicated, view: &View) -> Option<String> {
     }
     let name = |guard: &NodeId| state.members.get(*guard).map(|member| member.name.to_string());
     let names: Vec<String> = alive.iter().filter_map(name).collect();
-    Some(format!("{} fails: {} of {count} guards answer", names.join(" or "), alive.len()))
+    Some(format!("{} fails: {} of {count} arbiters answer", names.join(" or "), alive.len()))
 }
 
 #[cfg(test)]
@@ -261,7 +261,7 @@ vlanLinks:
         assert_eq!(words(&state, &[1, 2, 3]), "VLAN 20 stops if host gw-1 or its trunk t1 fails");
         assert_eq!(
             words(&state, &[1, 2]),
-            "VLAN 10 stops if gw-1 or gw-2 fails: 2 of 3 guards answer; VLAN 20 stops if host gw-1 or its \
+            "VLAN 10 stops if gw-1 or gw-2 fails: 2 of 3 arbiters answer; VLAN 20 stops if host gw-1 or its \
              trunk t1 fails"
         );
 
@@ -289,7 +289,7 @@ vlanLinks:
         assert_eq!(
             of(&state, &view(&[1, 3]), &missing).weak[0].1,
             "VLAN 20 stops if host gw-1 or its trunk t1 fails; VLAN 10 stops if host gw-1 or its trunk t1 fails, \
-             or if gw-1 or gw-3 fails: 2 of 3 guards answer"
+             or if gw-1 or gw-3 fails: 2 of 3 arbiters answer"
         );
     }
 
@@ -408,7 +408,7 @@ vlanLinks:
         assert!(shared(1).dark_without(&gone, |_| true).is_empty());
         assert_eq!(
             words(&shared(2), &[1, 2, 3]),
-            "VLAN 10 stops if host gw-1 or gw-2 fails: the aggregation needs its links"
+            "VLAN 10 stops if host gw-1 or gw-2 fails: the LAG needs its links"
         );
         assert!(!shared(2).dark_without(&gone, |_| true).is_empty(), "it must not be drained");
     }

@@ -173,13 +173,13 @@ impl Guard {
         if shared.workers.iter().any(|worker| worker.is_alone)
             && let Err(error) = keep_beside(self.process.id())
         {
-            tracing::warn!(%error, "the process that guards the carrier may run on the CPU of a worker");
+            tracing::warn!(%error, "the link watchdog may run on the CPU of a worker");
         }
         let stopped = Arc::clone(&self.stop);
         let thread = std::thread::Builder::new().name("sluice-beat".to_owned());
         let thread = thread.spawn(move || {
             if let Err(error) = beat((&shared, &leases), &stopped, &wire) {
-                tracing::error!(%error, "nobody takes trunks down if this process dies");
+                tracing::error!(%error, "the link watchdog is unreachable: trunk links will stay up if sluiced dies");
             }
         })?;
         self.thread = Some(thread);
@@ -234,7 +234,9 @@ fn beat(
         wire.say(&guarded.line())?;
         if guarded.down != was_down {
             if was_down.is_empty() {
-                tracing::warn!("a worker stands still: links that others can replace go down");
+                tracing::warn!(
+                    "a worker has stalled: taking down the links that other hosts can replace"
+                );
             }
             was_down = guarded.down;
         }
@@ -299,7 +301,7 @@ pub fn watch() {
                 tracing::warn!(
                     process = daemon,
                     ?silence,
-                    "sluiced stands still: links that others can replace are down"
+                    "sluiced has stalled: links that other hosts can replace are down"
                 );
             }
             down = lost;

@@ -251,7 +251,10 @@ impl Control {
                 let why = error.to_string();
                 let before = self.shared.observed.lock().state_error.replace(why.clone());
                 if before.as_ref() != Some(&why) {
-                    tracing::error!(error = why, "the site file cannot follow the cluster");
+                    tracing::error!(
+                        error = why,
+                        "cannot write the cluster's revision to the site file"
+                    );
                 }
             }
         }
@@ -316,7 +319,7 @@ impl Control {
         );
         match prepared {
             Ok(prepared) => self.publish(prepared, site.revision),
-            Err(error) => tracing::error!(%error, "cannot compile the site again"),
+            Err(error) => tracing::error!(%error, "cannot recompile the site"),
         }
     }
 
@@ -362,7 +365,7 @@ impl Control {
         self.shutting.configure(now, compiled.watched);
         for ((fid, _, mac), refusal) in refused {
             let bridge = self.numbering.domain_of(fid).map(|(domain, _)| domain.owner().clone());
-            tracing::error!(?bridge, %mac, %refusal, "static MAC has no place in the table");
+            tracing::error!(?bridge, %mac, %refusal, "no room for a static MAC in the MAC table");
         }
         let ports = ports::local(&topology, &self.view, &compiled.tables, |id| {
             self.shared.interfaces.get(id.index()).is_none_or(|interface| !interface.is_present())

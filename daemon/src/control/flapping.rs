@@ -24,12 +24,12 @@ impl Control {
             let (place, elsewhere) = (place(topology, &at), place(topology, &other));
             let station = one.mac;
             if !self.held.contains(&station) {
-                tracing::warn!(%station, bridge = %at.owner, place, elsewhere, "a station goes to and fro: held where it is for a while");
+                tracing::warn!(%station, bridge = %at.owner, place, elsewhere, "a MAC is flapping: pinned to its current port for a while");
             }
             known.push(station);
             let left = one.until.saturating_sub(now).as_secs();
             let message = format!(
-                "{station} sends from {place} and from {elsewhere}: held at {place} for {left} s"
+                "{station} is flapping between {place} and {elsewhere}: pinned to {place} for {left} s"
             );
             let object = ObjectRef::new(Kind::Bridge, &at.owner).to_string();
             closures.push(Closure { reason: Reason::StationFlapping, object, message });

@@ -82,7 +82,7 @@ impl Control {
         if self.store.needs_leases() != needed
             && let Err(error) = self.store.note_leases(needed)
         {
-            tracing::error!(%error, "a restart will not know at once whether this host needs leases");
+            tracing::error!(%error, "cannot record for the next start whether this host needs leases");
         }
         let fallen = leases.as_ref().filter(|leases| leases.fallen.contains(&self.view.host));
         let lost =
@@ -91,8 +91,8 @@ impl Control {
             self.opening.follow(&self.view.host, self.view.leases.as_ref(), leases.as_ref());
         if let Some(leases) = &leases {
             let vids: usize = leases.open.values().map(VlanSet::len).sum();
-            let epoch = leases.rights.epoch();
-            tracing::info!(%epoch, vids, void = void.len(), "the right to forward has changed");
+            let generation = leases.rights.epoch();
+            tracing::info!(%generation, vids, void = void.len(), "the designated forwarder assignment has changed");
         }
         (self.view.leases, self.view.passed_over) = (leases, passed_over);
         self.republish(&void);

@@ -39,7 +39,7 @@ impl Control {
             Report::PeerDown { name, diagnostic } if is_there(&name) => {
                 let bridges = bridge_count(tables, &name);
                 let reason = diagnostic_text(diagnostic);
-                tracing::error!(peer = %name, reason, bridges, "tunnel is down: its stations are forgotten");
+                tracing::error!(peer = %name, reason, bridges, "tunnel is down: its MACs are flushed");
                 self.view.peers_down.insert(name)
             }
             Report::PeerUp { name } => {
@@ -52,22 +52,22 @@ impl Control {
             Report::PathMtu { name, mtu } if is_there(&name) => {
                 let before = self.view.path_mtus.insert(name.clone(), mtu);
                 if before != Some(mtu) {
-                    tracing::info!(peer = %name, octets = mtu, "path MTU measured");
+                    tracing::info!(peer = %name, bytes = mtu, "path MTU measured");
                 }
                 before != Some(mtu) && would_change(&tables.underlay, &name, mtu)
             }
             Report::Lag { name, link: Link::Up } => {
-                tracing::info!(lag = %name, "aggregation is up");
+                tracing::info!(lag = %name, "LAG is up");
                 self.view.lags_up.insert(name)
             }
             Report::Lag { name, link: Link::Down } => {
-                tracing::warn!(lag = %name, "aggregation is down: no link of it is in use");
+                tracing::warn!(lag = %name, "LAG is down: no LAG member is in use");
                 self.view.lags_up.remove(&name)
             }
             Report::Uplink(link) => {
                 match link {
-                    Link::Up => tracing::info!("this host is no longer alone on the underlay"),
-                    Link::Down => tracing::warn!("this host reaches nobody by its underlay"),
+                    Link::Up => tracing::info!("this host reaches a peer on the underlay again"),
+                    Link::Down => tracing::warn!("this host reaches no peer on the underlay"),
                 }
                 self.leases.set_uplink(link);
                 self.leases.tell_unusable(&self.shared.site().topology, &self.view);
@@ -77,7 +77,7 @@ impl Control {
             Report::PeerDown { .. } | Report::PathMtu { .. } => false,
             Report::Conflict(conflict) => {
                 let (link, address, mac) = (conflict.link, conflict.address, conflict.mac);
-                tracing::error!(%link, %address, %mac, "another station uses an address of this host");
+                tracing::error!(%link, %address, %mac, "another device uses an address of this host");
                 false
             }
         }

@@ -95,17 +95,17 @@ impl Shutting {
         let mut all: BTreeMap<(Reason, String), Vec<String>> = BTreeMap::new();
         for (port, cut) in self.fuse.cuts() {
             let what = match cut.place.vid {
-                Some(vid) => format!("VLAN {vid} is cut"),
-                None => "it is cut".to_owned(),
+                Some(vid) => format!("VLAN {vid} is blocked"),
+                None => "the port is blocked".to_owned(),
             };
             let from = if cut.because_of == cut.place {
-                "there".to_owned()
+                "this port".to_owned()
             } else {
-                format!("by {}", cut.because_of.describe(topology))
+                cut.because_of.describe(topology).to_string()
             };
             let left = cut.ends().saturating_sub(now).as_secs();
             let message = format!(
-                "{what}: a probe that left {from} came in here; open again in {left} s if no other does"
+                "{what}: a loop probe sent on {from} came back here; the block expires in {left} s unless another probe does"
             );
             all.entry((Reason::LoopCut, object(topology, port))).or_default().push(message);
         }
@@ -142,8 +142,8 @@ fn object(topology: &Topology, port: &Name) -> String {
 
 fn offence_text(now: Duration, offence: &Offence) -> String {
     let what = match offence.vid {
-        Some(vid) => format!("VLAN {vid} is shut"),
-        None => "it is shut".to_owned(),
+        Some(vid) => format!("VLAN {vid} is blocked"),
+        None => "the port is blocked".to_owned(),
     };
     let source = offence.source;
     let sender = match &offence.tree {
@@ -151,18 +151,18 @@ fn offence_text(now: Duration, offence: &Offence) -> String {
         None => format!("a bridge (from {source})"),
     };
     let why = match (offence.guard, &offence.tree) {
-        (Guard::Root, Some(tree)) => format!("{sender} names {} as root", tree.root),
+        (Guard::Root, Some(tree)) => format!("{sender} announces {} as root", tree.root),
         (Guard::Root | Guard::Bpdu, _) => format!("{sender} sends spanning tree frames"),
     };
     let left = offence.ends().saturating_sub(now).as_secs();
-    format!("{what}: {why}; open again in {left} s if no other comes")
+    format!("{what}: {why}; the block expires in {left} s unless another BPDU arrives")
 }
 
 impl Control {
     /// Takes a probe that came back, or is of others.
     pub(super) fn take_probe(&mut self, now: Duration, frame: &PuntFrame) {
         if let Err(why) = self.shutting.fuse.frame(now, frame.interface, &frame.bytes) {
-            tracing::debug!(%why, "probe ignored");
+            tracing::debug!(%why, "loop probe ignored");
         }
     }
 
@@ -240,13 +240,13 @@ impl Control {
             if is_new(port, cut.place.vid, DropReason::LoopCut) {
                 let (place, other) =
                     (cut.place.describe(topology), cut.because_of.describe(topology));
-                tracing::error!(%place, %other, "a loop: cut where a probe came in that had left by the other");
+                tracing::error!(%place, %other, "loop detected: blocked the port on which the probe came back");
             }
         }
         for offence in self.shutting.guards.offences() {
             if is_new(&offence.port, offence.vid, DropReason::GuardShut) {
                 let why = offence_text(now, offence);
-                tracing::error!(port = %offence.port, why, "a guard has shut a port");
+                tracing::error!(port = %offence.port, why, "BPDU guard or root guard has blocked a port");
             }
         }
         let shut = &self.view.shut;
@@ -261,7 +261,7 @@ impl Control {
             let port_is_open =
                 was.port.is_some() && shut.get(port).is_none_or(|shut| shut.port.is_none());
             if port_is_open || !vids.is_empty() {
-                tracing::info!(%port, ?vids, "open again");
+                tracing::info!(%port, ?vids, "no longer blocked");
             }
         }
     }

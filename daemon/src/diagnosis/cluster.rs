@@ -44,7 +44,7 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         add(Reason::StoreUnavailable, HOST, trouble.clone());
     }
     for gateway in &view.unguarded {
-        let message = "its trunks are on several hosts, and no host takes over from another";
+        let message = "its trunks are on several hosts, but there is no fail-over between them";
         add(Reason::NoFailover, &format!("gatewayBridges/{gateway}"), message.to_owned());
     }
     // Nor does it know who forwards by now.
@@ -73,7 +73,11 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     }
     for member in view.silent.iter().filter(|_| !is_refused) {
         let tunnel = if dead.contains(member) { ", and the tunnel to it is down" } else { "" };
-        add(Reason::MemberSilent, &format!("members/{member}"), format!("it is not heard{tunnel}"));
+        add(
+            Reason::MemberSilent,
+            &format!("members/{member}"),
+            format!("it does not answer{tunnel}"),
+        );
     }
     for refusal in &view.refusals {
         let message = format!("it cannot run revision {}: {}", refusal.revision, refusal.why);
@@ -86,8 +90,10 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         add(Reason::CaRotation, HOST, progress.to_string());
     }
     if let Some((revision, left)) = &view.trial {
-        let message =
-            format!("revision {revision} is undone in {} s unless confirmed", left.as_secs());
+        let message = format!(
+            "revision {revision} will be rolled back in {} s unless confirmed",
+            left.as_secs()
+        );
         add(Reason::OnTrial, HOST, message);
     }
 }
@@ -98,7 +104,7 @@ fn lease_lost(view: &ClusterView) -> String {
     }
     let guards: Vec<&str> = view.lost_guards.iter().map(Name::as_str).collect();
     format!(
-        "most guards are missing ({}): no gateway has a lease, unless it is this host that is cut off",
+        "a majority of the arbiters is unreachable ({}): no gateway has a lease, unless only this host is cut off",
         guards.join(", ")
     )
 }

@@ -64,7 +64,7 @@ fn down(
         }
         let session = seen.peer(&peer.name).and_then(|seen| seen.bfd.as_ref());
         let why = session.map_or("", |session| diagnostic_text(session.diagnostic));
-        let why = if why.is_empty() { "it was never heard" } else { why };
+        let why = if why.is_empty() { "the peer has never answered" } else { why };
         let message = format!("BFD with {}: {why}", peer.remote);
         let object = peers::object(&site.topology, &peer.name).to_string();
         list.push(Condition::new(Reason::TunnelDown, object, message));
@@ -108,8 +108,8 @@ fn unresolved(
             IpAddr::V6(_) => "neighbour solicitations",
         };
         let message = format!(
-            "{} does not answer {asked} on {link}; tunnels that lead by it: {users}, without another \
-             way: {cut_off}",
+            "{} does not answer {asked} on {link}; tunnels that use it: {users}, without another \
+             path: {cut_off}",
             path.next_hop
         );
         let object = format!("underlay/{link}/{}", path.next_hop);
@@ -146,8 +146,8 @@ fn path_mtus(site: &SiteView, list: &mut Vec<Condition>) {
     }
     let (Some(most), Some(least)) = (ports.values().max(), bridges.values().min()) else { return };
     let message = format!(
-        "packets of up to {most} octets come in by port {}, and {least} is what the tunnels of {} carry; {} on \
-         the underlay would do",
+        "port {} accepts packets of up to {most} bytes, but the tunnels of {} carry only {least}; the \
+         underlay needs an MTU of {}",
         first_of(&ports),
         first_of(&bridges),
         u32::from(*most) + u32::from(overhead(site)),

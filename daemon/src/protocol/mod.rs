@@ -274,9 +274,9 @@ impl Drop for ProtocolHandle {
 pub const fn diagnostic_text(diagnostic: Diagnostic) -> &'static str {
     match diagnostic.0 {
         0 => "",
-        1 => "nothing was heard for the detection time",
+        1 => "the detection time expired",
         2 => "the echo function failed",
-        3 => "the other side says that it is down",
+        3 => "the peer signalled that the session is down",
         4 => "the forwarding plane was reset",
         5 => "the path is down",
         6 => "a concatenated path is down",

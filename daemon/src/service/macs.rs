@@ -43,7 +43,12 @@ impl Filter {
             Ok(v1::mac::Origin::Unspecified) => None,
             Ok(v1::mac::Origin::Learned) => Some(false),
             Ok(v1::mac::Origin::Static) => Some(true),
-            Err(_) => return Err(field::bad("origin", &format!("{} is none", request.origin))),
+            Err(_) => {
+                return Err(field::bad(
+                    "origin",
+                    &format!("{} is not a known origin", request.origin),
+                ));
+            }
         };
         Ok(Self {
             bridge: field::optional_name("bridge", &request.bridge)?,

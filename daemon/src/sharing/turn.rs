@@ -286,7 +286,7 @@ impl<E: Exchange> Bridge<E> {
             let stations = self.refused - reported;
             tracing::warn!(
                 stations,
-                "stations of other hosts are over a MAC limit, or the MAC table is full"
+                "MACs from other hosts exceed a MAC limit, or the MAC table is full"
             );
             self.reported = (self.refused, now);
         }

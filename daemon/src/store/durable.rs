@@ -20,9 +20,9 @@ pub(super) fn replace(path: &Path, octets: &[u8]) -> Result<(), WriteError> {
 pub(super) fn replace_like(path: &Path, model: &Path, octets: &[u8]) -> Result<(), WriteError> {
     let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let error = |step| move |source| WriteError { path: path.to_owned(), step, source };
-    let (directory, temporary) = beside(&target).map_err(error("name a file beside it"))?;
+    let (directory, temporary) = beside(&target).map_err(error("name a temporary file"))?;
     let result = write_new(&temporary, model, octets)
-        .map_err(error("write the new content beside it"))
+        .map_err(error("write the temporary file"))
         .and_then(|()| fs::rename(&temporary, &target).map_err(error("rename")));
     if result.is_err() {
         // It may not exist; and if it cannot be removed, the next write replaces it.
@@ -32,7 +32,7 @@ pub(super) fn replace_like(path: &Path, model: &Path, octets: &[u8]) -> Result<(
     // Without this, a power failure may undo the rename.
     File::open(directory)
         .and_then(|directory| directory.sync_all())
-        .map_err(error("force its directory to disk"))
+        .map_err(error("sync its directory"))
 }
 
 /// The directory of `target`, and a name in it for the new content. The name is fixed: what a crash

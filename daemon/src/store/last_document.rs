@@ -1,4 +1,4 @@
-//! The last document without an end marker that was in force, by which a cut-off copy of it is recognised.
+//! The last document without an end marker that was in force, by which a truncated copy of it is recognised.
 //!
 //! The file's first line holds the fingerprints of the latest such documents, newest first. The newest
 //! document follows.
@@ -38,7 +38,7 @@ impl SiteStore {
             [newest.as_str()].into_iter().chain(earlier).take(FINGERPRINTS).collect();
         let content = format!("{}\n{text}", known.join(" "));
         if let Err(error) = durable::replace(&self.last_document, content.as_bytes()) {
-            tracing::warn!(%error, "a cut-off copy of this site file will not be recognised");
+            tracing::warn!(%error, "a truncated copy of this site file will not be recognised");
         }
     }
 }

@@ -178,7 +178,7 @@ fn a_peer_that_dies_is_out_of_the_flood_list_with_its_stations_and_comes_back() 
     pair.b.wait();
     let peer = pair.at_a.wait_peer(State::Down, "down");
 
-    assert_eq!(peer.bfd.unwrap().diagnostic, "nothing was heard for the detection time");
+    assert_eq!(peer.bfd.unwrap().diagnostic, "the detection time expired");
     let conditions = pair.at_a.conditions();
     assert!(conditions.contains(&("TUNNEL_DOWN".to_owned(), "hosts/gw-b".to_owned())));
     wait_for("its stations to be forgotten", || {
@@ -264,7 +264,7 @@ fn a_gateway_that_stops_takes_leave() {
     let bfd = peer.bfd.unwrap();
     assert_eq!(
         (&*bfd.remote_state, &*bfd.diagnostic),
-        ("admin-down", "the other side says that it is down")
+        ("admin-down", "the peer signalled that the session is down")
     );
     pair.a.stop();
 }

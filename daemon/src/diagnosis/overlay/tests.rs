@@ -81,7 +81,7 @@ fn a_next_hop_is_reported_when_it_had_time_to_answer() {
     }
     show(&shared, vec![neighbor(NeighborState::Failed, 0)]);
     let message = &found(&shared)[0].message;
-    assert!(message.contains("lead by it: 1, without another way: 1"), "{message}");
+    assert!(message.contains("use it: 1, without another path: 1"), "{message}");
 }
 
 #[test]
@@ -112,7 +112,7 @@ fn a_peer_that_is_down_says_why() {
 
     assert_eq!(words(&shared)[0], "TUNNEL_DOWN hosts/gw-b");
     let message = &conditions[0].message;
-    assert_eq!(message, "BFD with 192.0.2.2: nothing was heard for the detection time");
+    assert_eq!(message, "BFD with 192.0.2.2: the detection time expired");
 }
 
 #[test]
