@@ -4,13 +4,14 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::path::Path;
 use std::time::Duration;
 
 use bridge_model::site;
 use bridge_model::topology::{
     AccessPort, BfdTimers, Binding, Bridge, GatewayBridge, Host, IpFamily, Kind, MssClamp,
-    NeighborSuppression, Route, StaticKey, StaticMac, Topology, TrunkPort, Tunnel, TunnelDscp,
-    TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, VlanSet, Vtep, unfit_for_host,
+    NeighborSuppression, Prune, Route, StaticKey, StaticMac, Topology, TrunkPort, Tunnel,
+    TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, VlanSet, Vtep, unfit_for_host,
 };
 use bridge_model::types::{MacAddr, Name, Tpid, VlanId, Vni};
 use ipnet::IpNet;
@@ -19,6 +20,7 @@ use proptest::sample::{select, subsequence};
 
 use crate::world::name;
 
+const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
 const HOSTS: [&str; 3] = ["a", "b", "c"];
 const INTERFACES: [&str; 3] = ["up0", "up1", "tap0"];
 const BRIDGES: [&str; 2] = ["web", "raw"];
@@ -459,28 +461,38 @@ fn the_generator_of_overlays_breaks_every_limit_and_mending_leaves_something() {
     }
 }
 
+/// The YAML blocks of a page, by its path from the root of the repository.
+fn examples(page: impl AsRef<Path>) -> Vec<String> {
+    let text = std::fs::read_to_string(Path::new(ROOT).join(page)).unwrap();
+    let blocks = text.split("```yaml\n").skip(1);
+    blocks.filter_map(|rest| rest.split("```").next()).map(str::to_owned).collect()
+}
+
 #[test]
 fn every_example_of_the_manual_is_accepted_but_for_what_it_leaves_out() {
-    let manual = include_str!("../../../docs/ops/site-file.md");
-    let examples: Vec<&str> = manual
-        .split("```yaml\n")
-        .skip(1)
-        .map(|rest| rest.split("```").next().unwrap_or_default())
-        .collect();
-    assert!(examples.len() >= 8, "{}", examples.len());
-    for example in examples {
-        let errors = site::parse("example", example).err();
+    let pages = std::fs::read_dir(Path::new(ROOT).join("docs/ops")).unwrap();
+    let found: Vec<String> = pages.flat_map(|page| examples(page.unwrap().path())).collect();
+    assert!(found.len() >= 8, "{}", found.len());
+    for example in found {
+        let errors = site::parse("example", &example).err();
         let wrong = errors.iter().flat_map(site::SiteErrors::iter);
         let wrong: Vec<_> = wrong.filter(|error| error.code != "missing_reference").collect();
         assert!(wrong.is_empty(), "{example}\n{wrong:?}");
     }
-    let whole = manual.split("```yaml\n").find(|text| text.contains("flows are spread over both"));
-    let whole = whole.and_then(|text| text.split("```").next()).unwrap();
-    let site = crate::world::topology(whole);
-    assert_eq!((site.hosts.len(), site.tunnel_zones.len()), (2, 1));
+}
 
-    let cluster = include_str!("../../../docs/ops/cluster.md");
-    let pair = cluster.split("```yaml\n").nth(1).and_then(|text| text.split("```").next());
-    let site = crate::world::topology(pair.unwrap());
-    assert_eq!((site.trunks.len(), site.access_ports.len()), (2, 1));
+#[test]
+fn the_examples_of_a_tutorial_build_a_whole_site_step_by_step() {
+    let hosts_trunks_links = |page: &str| {
+        let mut built = Topology::default();
+        for step in examples(page) {
+            built = built.merge(&site::parse_over(page, &step, &built).unwrap(), Prune::Keep);
+        }
+        assert!(built.check().is_ok(), "{page}");
+        (built.hosts.len(), built.trunks.len(), built.vlan_links.len())
+    };
+
+    assert_eq!(hosts_trunks_links("README.md"), (1, 1, 1));
+    assert_eq!(hosts_trunks_links("docs/first-site.md"), (2, 2, 2));
+    assert_eq!(hosts_trunks_links("docs/ops/tunnels.md"), (2, 1, 1));
 }

@@ -63,6 +63,14 @@ fn filled(line: &str) -> Vec<String> {
     line.split_whitespace().map(word).filter(|word| !word.is_empty()).collect()
 }
 
+/// The calls of `sluice` in the shell blocks of a page, each between backticks.
+fn shell_commands(page: &str) -> Vec<String> {
+    let blocks = page.split("```sh\n").skip(1).filter_map(|rest| rest.split("```").next());
+    let lines = blocks.flat_map(str::lines).filter_map(|line| line.split(['#', '<', '>']).next());
+    let commands = lines.flat_map(|line| line.split([';', '&', '|'])).map(str::trim);
+    commands.filter(|text| text.starts_with("sluice ")).map(|text| format!("`{text}`")).collect()
+}
+
 /// The sources of other crates whose messages name commands, in parentheses too and over several lines.
 fn sources(directory: &std::path::Path, texts: &mut Vec<String>) {
     for entry in std::fs::read_dir(directory).unwrap() {
@@ -88,10 +96,14 @@ fn sources(directory: &std::path::Path, texts: &mut Vec<String>) {
 #[test]
 fn every_command_in_the_documents_and_in_our_own_texts_exists() {
     let root = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
-    let mut texts = vec![std::fs::read_to_string(format!("{root}/README.md")).unwrap_or_default()];
+    let pages = ["README", "docs/README", "docs/concepts", "docs/first-site", "docs/glossary"];
+    let read = |page: &str| std::fs::read_to_string(format!("{root}/{page}.md")).unwrap();
+    let mut texts = Vec::from(pages.map(read));
     for entry in std::fs::read_dir(format!("{root}/docs/ops")).unwrap() {
         texts.push(std::fs::read_to_string(entry.unwrap().path()).unwrap());
     }
+    let listed: Vec<String> = texts.iter().flat_map(|page| shell_commands(page)).collect();
+    texts.extend(listed);
     for directory in ["cluster/src", "bridge-model/src/replicated", "proto/src"] {
         sources(std::path::Path::new(&format!("{root}/{directory}")), &mut texts);
     }

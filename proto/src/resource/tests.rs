@@ -174,7 +174,11 @@ fn every_object_of_a_site_survives_the_journey_there_and_back() {
 
 #[test]
 fn the_sites_of_the_manual_survive_the_journey_there_and_back() {
-    let manual = include_str!("../../../docs/ops/site-file.md");
+    let manual = concat!(
+        include_str!("../../../docs/first-site.md"),
+        include_str!("../../../docs/ops/tunnels.md"),
+        include_str!("../../../docs/ops/underlay.md"),
+    );
     let examples = manual.split("```yaml\n").skip(1);
     let examples = examples.filter_map(|text| text.split_once("\n```"));
     let sites: Vec<_> = examples.filter_map(|(text, _)| site::parse("manual", text).ok()).collect();
