@@ -111,12 +111,16 @@ def _blackholed(report, pair):
     with _own_guest(pair) as (name, asked, answers):
         before = answers(0) and asked(0)
         heir = pair.gateways[next(other for other in GATEWAYS if other != name)]
+        # Without Raft no new term comes, so its tables still hold the VLAN when the tunnel returns.
+        pair.management.hold_tcp(True)
         mend = pair.blackhole(name)
         report.check(f"{name} has carrier on the underlay and reaches nobody: the other gateway takes over",
                      wait_until(lambda: pair.holder() == heir.name, 20, 0.2), pair.gateways[name].log(10))
         has_forgotten = heir.wait_peers(name, state="STATE_DOWN", seconds=20)
         with contextlib.closing(Port(pair.segment, heir.name)) as trunk:
             mend()
+            pair.gateways[name].wait_peers(heir.name, seconds=20)
+            pair.management.hold_tcp(False)
             pair.settle()
             report.check("the underlay is mended: its silent guest is announced, and the segment reaches it",
                          before and has_forgotten and trunk.recorder.wait(_announces(GUEST), PATIENCE) and asked(1))
