@@ -342,6 +342,8 @@ pub(crate) struct Explain {
 /// A generated page of the documentation.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum Page {
+    /// docs/ops/conditions.md
+    Conditions,
     /// docs/ops/drop-reasons.md
     DropReasons,
     /// docs/ops/exit-codes.md

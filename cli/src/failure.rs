@@ -379,7 +379,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn every_code_of_the_api_has_the_exit_code_of_the_specification() {
+    fn every_code_of_the_api_has_its_documented_exit_code() {
         let expected = [
             (Code::Ok, 0),
             (Code::Cancelled, 7),

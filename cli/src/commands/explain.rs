@@ -5,13 +5,14 @@ use std::io::Write;
 
 use crate::args::{Explain, Page};
 use crate::exit::{self, Exit};
-use crate::explain::{Topic, drop_reasons, find, topics};
+use crate::explain::{Sort, Topic, conditions, drop_reasons, find, topics};
 use crate::failure::Failure;
 use crate::output::{Output, Report, Table};
 
 /// Explains one word, lists all, or prints a page.
 pub(super) fn run<W: Write>(given: &Explain, out: &mut Output<W>) -> Result<Exit, Failure> {
     match (given.markdown, given.name.as_deref()) {
+        (Some(Page::Conditions), _) => out.raw(&conditions())?,
         (Some(Page::DropReasons), _) => out.raw(&drop_reasons())?,
         (Some(Page::ExitCodes), _) => out.raw(&exit::markdown())?,
         (None, None) => list(out)?,
@@ -32,7 +33,7 @@ fn list<W: Write>(out: &mut Output<W>) -> Result<(), Failure> {
 }
 
 fn one<W: Write>(name: &str, out: &mut Output<W>) -> Result<(), Failure> {
-    let found = find(name).map_err(|near| {
+    let mut found = find(name).map_err(|near| {
         let hint = near.map_or_else(
             || "see `sluice explain --list`".to_owned(),
             |near| format!("did you mean `{near}`? See `sluice explain --list` for all"),
@@ -40,6 +41,10 @@ fn one<W: Write>(name: &str, out: &mut Output<W>) -> Result<(), Failure> {
         Failure::NotFound { message: format!("no topic is named {name:?}\n  {hint}") }
     })?;
     let text = found.iter().map(text).collect::<Vec<_>>().join("\n");
+    // People see a term beside the key of the same name. Scripts get the key alone, as in 0.1.0.
+    if found.iter().any(|topic| topic.sort != Sort::Term) {
+        found.retain(|topic| topic.sort != Sort::Term);
+    }
     let names = found.iter().map(|topic| topic.name.clone()).collect();
     // One topic is an object; a key that several kinds of objects have is a list.
     match found.as_slice() {
@@ -57,7 +62,9 @@ fn text(topic: &Topic) -> String {
         ("holds", topic.holds),
         ("default", topic.default),
         ("meaning", Some(topic.meaning)),
+        ("effect", topic.effect),
         ("do", topic.remedy),
+        ("details", topic.details),
         ("exit", exit.as_deref()),
     ];
     for (label, words) in lines {

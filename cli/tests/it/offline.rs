@@ -5,20 +5,26 @@ use std::io::{BufRead, BufReader};
 use std::os::unix::ffi::OsStrExt;
 use std::process::Stdio;
 
+use snapbox::data::DataFormat;
+use snapbox::{Data, assert_data_eq};
+
 use crate::golden_files::compare;
 use crate::sluice::{command, run};
 
-/// A page under `docs/ops` and what the program prints for it.
+/// A page under `docs/ops` is what the program prints for it. `SNAPSHOTS=overwrite` rewrites it.
 #[track_caller]
 fn check_page(page: &str) {
     let path = format!("{}/../docs/ops/{page}.md", env!("CARGO_MANIFEST_DIR"));
-    let printed = run(&["explain", "--markdown", page]).stdout;
+    let expected = Data::read_from(path.as_ref(), Some(DataFormat::Text));
+    let outcome = run(&["explain", "--markdown", page]);
 
-    assert_eq!(
-        std::fs::read_to_string(&path).unwrap(),
-        printed,
-        "renew it: sluice explain --markdown {page} > docs/ops/{page}.md"
-    );
+    assert_eq!(outcome.code, 0, "{}", outcome.stderr);
+    assert_data_eq!(Data::text(outcome.stdout), expected.raw());
+}
+
+#[test]
+fn the_page_of_conditions_is_current() {
+    check_page("conditions");
 }
 
 #[test]
@@ -51,6 +57,13 @@ fn explain_shows_each_sort_of_word_in_every_format() {
             compare(&format!("explain-{name}.{format}"), &outcome.stdout);
         }
     }
+}
+
+#[test]
+fn a_term_does_not_turn_the_json_of_a_key_into_a_list() {
+    assert!(run(&["explain", "vtep"]).stdout.contains("VTEP   term"));
+    let json = run(&["explain", "vtep", "-o", "json"]).stdout;
+    assert!(json.starts_with('{') && json.contains("hosts.vtep"), "{json}");
 }
 
 #[test]
