@@ -8,9 +8,8 @@
 //!    +------- systemd: ready, watchdog; signals
 //! ```
 //!
-//! **Architecture invariant:** the only crate that reads the clock and the environment. No thread of
-//! it waits for a worker, and no worker for one of them; every change of what workers run goes
-//! through the control thread.
+//! **Architecture invariant:** no thread of this crate waits for a worker, and no worker for one of
+//! them; every change of what workers run goes through the control thread.
 #![forbid(unsafe_code)]
 
 pub mod agent;

@@ -6,7 +6,7 @@ mod spellings;
 use super::*;
 use crate::compile::StormLimits;
 
-/// The whole schema of the design, every key at a value other than its default.
+/// The whole schema, every key at a value other than its default.
 const WHOLE: &str = r#"
 hosts:
 - {name: gw-a, vtep: 192.0.2.1}

@@ -1,5 +1,5 @@
-//! The eleven scenarios of MidoNet's suite for the VLAN-aware bridge (rules M22 to M42 of its code),
-//! as corrected by the forwarding rules. Each names the scenario and what differs, if anything does.
+//! The eleven scenarios of MidoNet's suite for the VLAN-aware bridge, as corrected by
+//! docs/design/forwarding.md. Each names the scenario and what differs, if anything does.
 
 use crate::forwarding::two_trunks;
 use crate::world::{World, check, frame};
@@ -149,8 +149,7 @@ fn m28_m29_test_unknown_trunk() {
 
 #[test]
 fn m40_m41_m42_test_bpdu() {
-    // The claim of the blog, which MidoNet's code does not keep: dropped on access, trunk 1 to trunk 2
-    // and back, nowhere else.
+    // Section 5: dropped on an access port, and passed between the two trunks and nowhere else.
     let mut w = midonet();
     check(
         &mut w,

@@ -46,7 +46,7 @@ fn a_site_file_that_is_wrong_is_named_with_the_place_before_any_device_is_touche
     let bound = SITE.replace("host: gw-a, interface: eth1", "lag: l");
     let bound = bound.replace("{name: gw-a}", "{name: gw-a}, {name: gw-b}");
     fs::write(gateway.site(), format!("{lag}{bound}")).unwrap();
-    check(&gateway, &[], 5, &["trunks/t1", "lag_needs_mlag", "keep the members of one host"]);
+    check(&gateway, &[], 5, &["trunks/t1", "lag_needs_mlag", "LAG members on one host"]);
 }
 
 #[test]

@@ -91,7 +91,7 @@ def _two_trunks(report, site):
     site.ports["a1"].send(ethernet(BROADCAST, STATION, 0x88B6, b"round and round"))
     cuts, took = site.wait("LOOP_CUT")
     places = {f"trunks/{name}": f"trunks/{other} VLAN 10" for name, other in (("t1", "u1"), ("u1", "t1"))}
-    named = [(place, places.get(place, "?") in message and "VLAN 10 is cut" in message)
+    named = [(place, places.get(place, "?") in message and "VLAN 10 is blocked" in message)
              for place, message in cuts.items()]
     report.check(f"a loop between two trunks: one VLAN of one of them is cut after {took:.1f} s, and the message "
                  "names the other", len(named) == 1 and named[0][1], cuts)
@@ -147,7 +147,7 @@ def _new_link(report, site, switch):
     cuts, _ = site.wait("LOOP_CUT")
     message = cuts.get("trunks/t1", "")
     report.check("a new VLAN link that would close a loop is cut, and not the port that was there before",
-                 len(cuts) == 1 and "VLAN 30 is cut" in message and "accessPorts/a1" in message, cuts)
+                 len(cuts) == 1 and "VLAN 30 is blocked" in message and "accessPorts/a1" in message, cuts)
     vlans = site.gateway.json("ports", "t1", "--vlans")["ports"][0]["vlans"]
     sent = [vlan["counters"].get("txPackets", 0) for vlan in vlans if vlan["vid"] == 30]
     report.check("and no data ever left by it", not any(int(packets) for packets in sent), vlans)

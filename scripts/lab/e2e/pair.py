@@ -136,7 +136,9 @@ class Pair:
             raise LabError(f"the gateways and the witness do not vote: {first.cluster()}")
         first.apply(site(self.fabric, self.physical()))
         # Leases begin once all members have been heard for a while. Until then nobody would take over.
-        if not wait_until(lambda: all("the right to forward has changed" in gateway.log(1000) for gateway in (first, second)),
+        # The second line is that of release 0.1.0, with which an upgrade begins.
+        lines = ("the designated forwarder assignment has changed", "the right to forward has changed")
+        if not wait_until(lambda: all(any(line in gateway.log(1000) for line in lines) for gateway in (first, second)),
                           60, 0.1):
             raise LabError("the gateways get no leases")
         self.settle()

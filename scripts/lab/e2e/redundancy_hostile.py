@@ -108,7 +108,7 @@ def _believed(report, net, stranger):
              left.bytes(version=9, further=unknown),
              "keeps the link out of sync"),
             ("of another system: the link leads elsewhere", switch.but(actor_system=STRANGER).bytes(), STRANGER),
-            ("of the gateway itself: the cable leads back", gateway.bytes(), "leads back to this aggregation")):
+            ("of the gateway itself: the cable leads back", gateway.bytes(), "loops back to this LAG")):
         def says(false=false, words=words):
             stranger.send(false)
             return words in net.gateway.cli("status", check=False).stdout

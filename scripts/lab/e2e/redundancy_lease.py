@@ -79,7 +79,7 @@ def _told(report, pair):
         return not any(member["name"] == WITNESS and member.get("reachable") for member in first.cluster()["members"])
     wait_until(misses_witness, 30, 0.2)
     refused = [first.cli("drill", "failover", name, "--yes", check=False).stderr for name in GATEWAYS]
-    report.check("without the witness no host is drilled", any("too few guards" in why for why in refused), refused)
+    report.check("without the witness no host is drilled", any("too few arbiters" in why for why in refused), refused)
     idle = next(name for name in GATEWAYS if name != pair.holder())
     drained = first.cli("drain", idle, check=False)
     report.check("and one that is drained is not to be stopped", f"leave {idle} running" in drained.stdout, drained)
@@ -169,9 +169,9 @@ def planned(report, pair):
     pair.drain(name)
     refused = rest.cli("drain", other, check=False)
     report.check(f"{other} is not drained as well: nobody else is left",
-                 refused.returncode != 0 and "nobody would forward VLAN" in refused.stderr, refused.stderr)
+                 refused.returncode != 0 and "no host would forward VLAN" in refused.stderr, refused.stderr)
     forced = rest.said("drain", other, "--force")
-    report.check("by force it is, and the answer names what has stopped", f"nobody forwards VLAN {VID}" in forced, forced)
+    report.check("by force it is, and the answer names what has stopped", f"no host forwards VLAN {VID}" in forced, forced)
     # It ends while the VLAN is nobody's, and must not forward by its site file when it starts.
     host.stop(30)
     rest.cli("undrain", other)

@@ -1,5 +1,4 @@
-//! What a frame of the underlay may do: the tables read in the order of the steps that their
-//! documentation and the design number U1 to U13.
+//! What a frame of the underlay may do: the tables, read in the order of rules U1 to U13.
 
 use std::net::{IpAddr, Ipv4Addr};
 

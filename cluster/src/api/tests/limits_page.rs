@@ -14,6 +14,7 @@ const PRIVATE: &[[&str; 3]] = &[
     ["nesting of a site", "bridge-model/src/site/node/builder.rs", "DEPTH_MAX"],
     ["nesting of a site", "cluster/src/api/rest/body/screen.rs", "DEPTH_MAX"],
     ["keys, values and", "bridge-model/src/site/node/builder.rs", "VALUES_MAX"],
+    ["items of one list", "bridge-model/src/site/node/builder.rs", "ITEMS_MAX"],
     ["text that the aliases", "bridge-model/src/site/node/builder.rs", "ALIASED_MIB_MAX"],
     ["key of a site", "bridge-model/src/site/node/builder.rs", "KEY_BYTES_MAX"],
     ["JSON objects in", "cluster/src/api/rest/body.rs", "OBJECTS_MAX"],
