@@ -2,14 +2,14 @@
   sort: siteField
   holds: a whole number from 1
   default: no limit
-  meaning: How many stations may be learned; static entries do not count.
+  meaning: How many MACs may be learned; static entries do not count.
 - name: trunks.macLimit
   sort: siteField
   holds: a whole number from 1
   default: no limit
-  meaning: How many stations may be learned; static entries do not count.
+  meaning: How many MACs may be learned; static entries do not count.
 - name: accessPorts.macLimit
   sort: siteField
   holds: a whole number from 1
   default: no limit
-  meaning: How many stations may be learned; static entries do not count.
+  meaning: How many MACs may be learned; static entries do not count.
