@@ -299,7 +299,7 @@ vlanLinks:
         restarted.get_mut(&NodeId(3)).unwrap().incarnation = Incarnation(2);
         let mut weakness = Weakness::default();
         let mut warns = |view: &View| {
-            weakness.look(&state(), view, &Missing::default()).weak[0].1.contains("2 of 3 guards")
+            weakness.look(&state(), view, &Missing::default()).weak[0].1.contains("2 of 3 arbiters")
         };
         assert!(!warns(&view(&[1, 2, 3])));
         assert!(warns(&restarted));
