@@ -6,7 +6,7 @@ use std::path::PathBuf;
 
 use bridge_model::truncation::{self, Truncation};
 
-use super::{Fingerprint, HEADING, SiteStore, WriteError, durable};
+use super::{Fingerprint, HEADING, ReadError, SiteStore, WriteError, durable};
 
 impl SiteStore {
     /// Where the site file would be kept if `replacement` took its place; `None` if nothing would be lost.
@@ -26,7 +26,12 @@ impl SiteStore {
 
     /// The bytes of the site file, if replacing it loses comments or an edit that was never loaded.
     fn content_to_keep(&self, replacement: &str) -> Option<Vec<u8>> {
-        let text = self.read().ok().filter(|text| text != replacement)?;
+        let text = match self.read() {
+            Ok(text) if text != replacement => text,
+            // Saved in a legacy code page, for example, and so never loaded.
+            Err(ReadError::NotText { .. }) => return fs::read(&self.site).ok(),
+            _ => return None,
+        };
         let kept: BTreeSet<&str> = personal_comments(replacement).collect();
         let is_lost = match self.note_of(Fingerprint::of(&text)) {
             None => Truncation::of(&text) != Some(Truncation::Empty),

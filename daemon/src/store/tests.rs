@@ -198,6 +198,18 @@ fn an_edit_that_was_never_loaded_is_backed_up_and_an_empty_file_is_not() {
 }
 
 #[test]
+fn a_file_that_is_not_unicode_is_backed_up_byte_for_byte() {
+    let place = place();
+    let latin1 = b"# Z\xfcrich\nbridges: [{name: web}]\n";
+    fs::write(place.store.path(), latin1).unwrap();
+    let announced = place.store.planned_backup("").unwrap();
+
+    place.store.write(Revision(1), "bridges: []\n").unwrap();
+
+    assert_eq!(fs::read(announced).unwrap(), latin1);
+}
+
+#[test]
 fn the_last_document_is_evidence_only_against_one_that_was_never_loaded() {
     let Place { store, directory: _directory } = &place();
     store.write(Revision(1), "a\n").unwrap();
