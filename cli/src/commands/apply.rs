@@ -112,12 +112,17 @@ pub(super) async fn export<W: Write>(
             out.report(&Report { value: &site, names, text: String::new() })?;
         }
         Format::Json => {
-            let value: serde_json::Value = serde_saphyr::from_str(&site.document)
-                .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })?;
+            let value = as_json(&site.document)?;
             out.report(&Report { value: &value, names: Vec::new(), text: String::new() })?;
         }
     }
     Ok(Exit::Ok)
+}
+
+/// The daemon bounds the size of an export. The library's own budget ends at 250,000 values.
+fn as_json(export: &str) -> Result<serde_json::Value, Failure> {
+    serde_saphyr::from_str_with_options(export, serde_saphyr::options! { budget: None })
+        .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })
 }
 
 fn names_in(document: &str) -> Result<Vec<String>, Failure> {
@@ -263,4 +268,18 @@ pub(super) fn silent_text(hosts: &[String]) -> String {
     hosts.iter().fold(String::new(), |text, host| {
         text + &format!("  note: {host} is unreachable; it applies the change when it is back\n")
     })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::as_json;
+
+    #[test]
+    fn an_export_past_the_default_budget_of_the_yaml_library_becomes_json() {
+        let export = format!("bridges:\n{}", "  - {name: b}\n".repeat(84_000));
+
+        let json = as_json(&export).unwrap();
+
+        assert_eq!(json["bridges"].as_array().unwrap().len(), 84_000);
+    }
 }
