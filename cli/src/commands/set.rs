@@ -3,6 +3,7 @@
 //! The values go through the reader of the site file, so they are spelt and checked as there. The
 //! request carries an update mask, so what somebody else changes in another field meanwhile stays.
 
+use std::collections::BTreeMap;
 use std::io::Write;
 
 use bridge_model::replicated::Object;
@@ -81,7 +82,7 @@ impl Assignment {
             None
         } else if value.starts_with(['[', '{']) && !is_free_text {
             let why = "expected a list or mapping as in the site file: [a, b] or {key: value}";
-            Some(serde_saphyr::from_str(value).map_err(|_| usage(why))?)
+            Some(collection(key, value).ok_or_else(|| usage(why))?)
         } else {
             Some(Value::from(value))
         };
@@ -115,6 +116,17 @@ impl Assignment {
             value => mapping(parent).insert(last.clone(), value.clone().unwrap_or_default()),
         };
     }
+}
+
+/// The list or mapping in `text`. Labels are read as text, or `1.10` would become `1.1`.
+fn collection(key: &str, text: &str) -> Option<Value> {
+    if key != "labels" {
+        return serde_saphyr::from_str(text).ok();
+    }
+    let labels: BTreeMap<String, Option<String>> = serde_saphyr::from_str(text).ok()?;
+    let labels =
+        labels.into_iter().map(|(key, value)| (key, Value::String(value.unwrap_or_default())));
+    Some(Value::Object(labels.collect()))
 }
 
 /// `value` as a mapping, in place of anything else: `bfd.interval` may follow `bfd: off`.

@@ -35,6 +35,10 @@ fn one_field_changes_and_the_port_stays_bound() {
             r#"description: "[a]: \"b\" #=\n\x9b\U000e0041😀""#,
         ),
         (&["labels.x.io/b={2}"], "description: x, labels: {a: 1, x.io/b: '{2}'}"),
+        (
+            &["labels={os: 22.10, rack: 04, spare: no}"],
+            "description: x, labels: {os: '22.10', rack: '04', spare: 'no'}",
+        ),
         (&["labels={b: 2}", "description=null"], "description: 'null', labels: {b: 2}"),
     ] {
         assert_eq!(set(&current, arguments).unwrap(), port(expected), "{arguments:?}");
