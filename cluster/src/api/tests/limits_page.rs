@@ -18,6 +18,7 @@ const PRIVATE: &[[&str; 3]] = &[
     ["text that the aliases", "bridge-model/src/site/node/builder.rs", "ALIASED_MIB_MAX"],
     ["key of a site", "bridge-model/src/site/node/builder.rs", "KEY_BYTES_MAX"],
     ["JSON objects in", "cluster/src/api/rest/body.rs", "OBJECTS_MAX"],
+    ["JSON values in", "cluster/src/api/rest/body/screen.rs", "VALUES_MAX"],
     ["node file", "pmd-config/src/node/mod.rs", "MAX_BYTES"],
     ["mistakes that are printed", "bridge-model/src/site/error.rs", "SHOWN_MAX"],
     ["text repeated", "bridge-model/src/text.rs", "QUOTE_CHARS_MAX"],

@@ -10,24 +10,27 @@ use super::{OBJECTS_MAX, too_many_objects};
 
 /// As for a site document.
 const DEPTH_MAX: usize = 64;
+/// Values of any type. Each takes 32 bytes of memory or more, for as little as two bytes of text.
+const VALUES_MAX: usize = 2_000_000;
 
 /// How many objects the JSON text has. A repeated key is an error, since only one of its values would count.
 pub(super) fn count_objects(text: &str) -> serde_json::Result<usize> {
-    let mut objects = 0;
-    Screen { objects: &mut objects, depth: 0 }
+    let (mut objects, mut values) = (0, 0);
+    Screen { objects: &mut objects, values: &mut values, depth: 0 }
         .deserialize(&mut serde_json::Deserializer::from_str(text))?;
     Ok(objects)
 }
 
 struct Screen<'a> {
     objects: &'a mut usize,
+    values: &'a mut usize,
     /// The collections around this value.
     depth: usize,
 }
 
 impl Screen<'_> {
     fn inner(&mut self) -> Screen<'_> {
-        Screen { objects: self.objects, depth: self.depth + 1 }
+        Screen { objects: self.objects, values: self.values, depth: self.depth + 1 }
     }
 
     fn check_depth<E: Error>(&self) -> Result<(), E> {
@@ -44,6 +47,12 @@ impl<'de> DeserializeSeed<'de> for Screen<'_> {
     type Value = ();
 
     fn deserialize<D: Deserializer<'de>>(self, deserializer: D) -> Result<(), D::Error> {
+        *self.values += 1;
+        if *self.values > VALUES_MAX {
+            return Err(Error::custom(format!(
+                "a body has at most {VALUES_MAX} JSON values: send several requests"
+            )));
+        }
         deserializer.deserialize_any(self)
     }
 }

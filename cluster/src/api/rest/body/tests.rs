@@ -83,6 +83,7 @@ fn a_refusal_names_field_and_cause_in_few_harmless_words() {
         ),
         ("[".repeat(100_000), "nested more than 64 deep"),
         (format!("[{}0]", "{},".repeat(OBJECTS_MAX + 1)), "at most 400000 JSON objects"),
+        (format!("[{}0]", "0,".repeat(2_000_000)), "at most 2000000 JSON values"),
     ];
     for (written, cause) in table {
         let refusal = refusal(&written);
