@@ -365,6 +365,8 @@ fn set(links: &Links, change: impl Fn(&KernelLink) -> Result<(), rte_rs::Errno>)
 mod tests {
     use std::process::Stdio;
 
+    use proptest::prelude::*;
+
     use super::*;
 
     #[test]
@@ -376,6 +378,22 @@ mod tests {
             assert_eq!(Guarded::parse(&guarded.line()), Some(guarded));
         }
         assert_eq!(Guarded::parse(FAREWELL), None);
+    }
+
+    proptest! {
+        #![proptest_config(ProptestConfig {
+            rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+            ..ProptestConfig::default()
+        })]
+
+        #[test]
+        fn any_line_is_refused_or_read_as_what_survives_the_wire(
+            line in prop_oneof![".{0,40}", "[0-9]{1,21}( [0-9,]{0,12}){3,5}"],
+        ) {
+            if let Some(guarded) = Guarded::parse(&line) {
+                prop_assert_eq!(Guarded::parse(&guarded.line()), Some(guarded));
+            }
+        }
     }
 
     #[test]

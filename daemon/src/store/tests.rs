@@ -2,6 +2,7 @@ use std::os::unix::fs::{PermissionsExt as _, symlink};
 
 use bridge_model::topology::Topology;
 use bridge_model::truncation;
+use proptest::prelude::*;
 
 use super::*;
 
@@ -240,4 +241,37 @@ fn nothing_is_written_that_could_not_be_read_back() {
 
     assert!(error.to_string().contains(&DOCUMENT_BYTES.to_string()), "{error}");
     assert_eq!(store.read().unwrap(), "old");
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: proptest::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn any_line_is_refused_or_read_as_a_note_that_can_be_written_again(
+        line in prop_oneof![".{0,40}", "[0-9]{1,21} [0-9a-f]{0,17}( [0-9]{0,21})?( sluiced| .)?"],
+    ) {
+        if let Some(written) = Note::parse(&line).as_ref().map(Note::line) {
+            let again = Note::parse(written.trim_end()).as_ref().map(Note::line);
+            prop_assert_eq!(again, Some(written));
+        }
+    }
+
+    #[test]
+    fn a_heading_names_its_revision_or_none_wherever_the_file_is_cut(
+        number in any::<u64>(),
+        rest in ".{0,40}",
+    ) {
+        let revision = Revision(number);
+        let file = heading(revision) + &rest;
+
+        prop_assert_eq!(heading_of(&file), Some(revision));
+        for (end, _) in file.char_indices() {
+            prop_assert!(heading_of(&file[..end]).is_none_or(|found| found == revision));
+        }
+        let damaged = format!("{HEADING}x{rest}");
+        prop_assert_eq!(heading_of(&damaged), None);
+    }
 }
