@@ -91,7 +91,7 @@ impl Shared {
             return Attempt::Answered(Err(self.disk_full(&shortage)));
         }
         command.at = command.at.max((self.wall)());
-        let _version_change = match self.check_log_version(&command, deadline).await {
+        let _version_change = match self.check_log_version(&mut command, deadline).await {
             Ok(guard) => guard,
             Err(attempt) => return attempt,
         };

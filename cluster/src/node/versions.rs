@@ -5,9 +5,10 @@
 //! because what they reported earlier may predate a downgrade.
 
 use bridge_model::replicated::{
-    Action, Answer, Command, Edit, LogVersion, Member, NodeId, Object, Replicated,
+    Action, Answer, Command, Edit, LogVersion, Member, NodeId, Object, Presence, Replicated,
 };
 use bridge_model::right::{Format, Overflow};
+use bridge_model::topology::Failover;
 use futures_util::future::join_all;
 use proto::cluster::{VersionRequest, peer_error, peer_request, peer_response};
 use proto::failure::Failure;
@@ -28,7 +29,7 @@ impl Shared {
     /// held until it is, so that no member is admitted between the survey and the first newer entry.
     pub(super) async fn check_log_version(
         &self,
-        command: &Command,
+        command: &mut Command,
         deadline: Instant,
     ) -> Result<Option<MutexGuard<'_, ()>>, Attempt> {
         if let Some(overflow) = heartbeat_overflow(&self.state(), &command.action)
@@ -55,7 +56,10 @@ impl Shared {
         {
             return Err(refused(too_old_to_join(member, *supported, state.log_version)));
         }
-        if needed > state.log_version {
+        if state.log_version == LogVersion::V1 {
+            drop_default_timers(&mut command.action);
+        }
+        if command.action.log_version() > state.log_version {
             // A command without effect would stay in the log too, and end the chance to downgrade.
             let applied = self.applied();
             match (*state).clone().apply(applied + 1, command) {
@@ -130,6 +134,22 @@ impl Shared {
                 _ => tokio::time::sleep(self.timing.heartbeat).await,
             }
         }
+    }
+}
+
+/// Leaves out edits that spell out the default timers, if nothing else in the change needs log version 2.
+/// They have no effect while version 1 is in use, which only the leader knows for certain.
+fn drop_default_timers(action: &mut Action) {
+    let Action::Change(change) = &*action else { return };
+    let reset = Edit::Put(Object::Failover(Failover::DEFAULT), Presence::Any);
+    if !change.edits.contains(&reset) {
+        return;
+    }
+    let mut others = change.clone();
+    others.edits.retain(|edit| *edit != reset);
+    let others = Action::Change(others);
+    if others.log_version() == LogVersion::V1 {
+        *action = others;
     }
 }
 

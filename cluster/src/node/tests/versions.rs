@@ -152,6 +152,17 @@ async fn a_change_that_is_refused_or_changes_nothing_keeps_the_way_back_open() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn default_timers_beside_another_edit_keep_the_way_back_open() {
+    let lab = Lab::new().await;
+    let Action::Change(mut change) = new_bridge("red") else { panic!("it is a change") };
+    change.edits.push(Edit::Put(Object::Failover(Failover::DEFAULT), Presence::Any));
+    let written = lab.write(Action::Change(change)).await.unwrap();
+    assert!(matches!(written.answer, Answer::Changed(_)));
+    lab.assert_log_version(LogVersion::V1).await;
+    lab.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_host_that_is_admitted_but_not_running_yet_counts_with_its_release() {
     let mut lab = Lab::new().await;
     let old = lab.admit(MemberRole::Host, LogVersion::V1).await.unwrap();
