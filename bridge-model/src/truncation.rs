@@ -57,6 +57,10 @@ impl Truncation {
         if trim(text).is_empty() {
             return Some(Self::Empty);
         }
+        if text.contains('\r') {
+            // In YAML a lone CR ends a line, and with it a comment.
+            return Self::of(&text.replace("\r\n", "\n").replace('\r', "\n"));
+        }
         let Some((index, last)) = last_content(text) else { return Some(Self::OnlyComments) };
         // Exports may be concatenated.
         let count = |wanted| text.lines().filter(|line| trim(line) == wanted).count();

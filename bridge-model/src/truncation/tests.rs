@@ -42,6 +42,15 @@ fn a_document_without_content_is_refused_unless_the_site_is_empty_too() {
 }
 
 #[test]
+fn a_comment_ends_at_any_kind_of_line_end() {
+    for end in ["\n", "\r\n", "\r"] {
+        let text = ["# the site", "bridges: [{name: web}]", ""].join(end);
+        assert_eq!(parse(&text).map(|site| site.bridges.len()), Some(1), "{text:?}");
+        assert_eq!(Truncation::of(&text), None, "{text:?}");
+    }
+}
+
+#[test]
 fn a_document_that_says_the_site_is_empty_is_accepted() {
     let exported = export(&Topology::default());
     for text in ["{}", "# none\n{}\n", "bridges: []\n", "bridges:\n# end of site\n", &exported] {
