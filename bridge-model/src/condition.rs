@@ -258,6 +258,10 @@ conditions! {
         meaning: "The MAC table is at least 90% full.",
         effect: "The ports with the most MACs stop learning, and frames to unlearned MACs are flooded.",
         remedy: "Set `macLimit` on the port or bridge that learns the most (`sluice fdb show`).";
+    CountersExhausted = "COUNTERS_EXHAUSTED", Warning,
+        meaning: "This host has seen more port names or trunk names since it started than it has counters for.",
+        effect: "Further ports forward, but they share one set of counters and their `macLimit` is not enforced.",
+        remedy: "Drain the host and restart `sluiced`, which frees the counters of deleted ports. Reuse port names to avoid this.";
     ControlOverload = "CONTROL_OVERLOAD", Warning,
         meaning: "Control frames or learn events arrived faster than the control plane could process them.",
         effect: "Some MACs were learned late, or some control frames were not processed.",

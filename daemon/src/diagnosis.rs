@@ -12,7 +12,7 @@ use bridge_model::compile::Note;
 use bridge_model::reason::{DropReason, Severity};
 use bridge_model::types::Name;
 use bridge_model::wire;
-use fwd::counters::{Owner, PortSlot};
+use fwd::counters::{CounterSlots, Owner, PortSlot};
 
 use self::site::Detail;
 pub use self::site::LintCache;
@@ -58,6 +58,7 @@ fn collect(shared: &Shared, now: Duration, detail: Detail) -> Vec<Condition> {
     notes(&site, &mut list);
     overlay::conditions(shared, (&site, &dead), now, &mut list);
     lags::conditions(shared, &site, &mut list);
+    list.extend(counters_exhausted(&site.slots));
     drops(&site, &observed, &mut list);
     bpdus_on_access(&site, &observed, now, &mut list);
     let closures = observed.shut.iter().cloned();
@@ -241,6 +242,14 @@ const fn remedy(note: &Note) -> Option<&'static str> {
         }
         _ => None,
     }
+}
+
+fn counters_exhausted(slots: &CounterSlots) -> Option<Condition> {
+    slots.exhausted().then(|| {
+        let (ports, trunks) = (slots.layout().ports - 1, slots.layout().trunks);
+        let message = format!("there are counters for {ports} ports and {trunks} trunks only");
+        Condition::new(Reason::CountersExhausted, HOST, message)
+    })
 }
 
 /// Drops that are increasing now and that somebody should look at: one condition for each port and

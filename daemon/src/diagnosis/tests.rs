@@ -34,6 +34,17 @@ fn a_host_that_the_site_does_not_know_is_told_so() {
 }
 
 #[test]
+fn the_first_port_without_counters_of_its_own_is_reported() {
+    let mut slots = CounterSlots::new(fwd::counters::CounterLayout { ports: 3, trunks: 1 });
+    let reported = ["p1", "p2", "p1", "p3"].map(|name| {
+        slots.port(Owner::Port(name.parse().unwrap()));
+        counters_exhausted(&slots).map(|condition| condition.reason)
+    });
+
+    assert_eq!(reported, [None, None, None, Some(Reason::CountersExhausted)]);
+}
+
+#[test]
 fn a_worker_that_was_not_seen_for_a_second_is_stalled() {
     let shared = shared("hosts: [{name: gw-a}]");
     let seen_ago = |ticks: u64| {
