@@ -4,13 +4,16 @@ use std::io::Write;
 
 use proto::v1::peer::{Role, State};
 use proto::v1::tunnel_zone::Kind;
-use proto::v1::{Bfd, Counters, ListTunnelsRequest, Peer};
+use proto::v1::{Bfd, Counters, ListTunnelsRequest, ListTunnelsResponse, Peer};
 
 use crate::args::Tunnels;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Colour, Format, Output, Report, Table, Tone, rate, span, word};
+
+/// The server ends a page earlier if it would exceed 4 MiB.
+const PAGE_SIZE: i32 = 10_000;
 
 /// Shows all of them, or one.
 pub(super) async fn run<W: Write>(
@@ -19,9 +22,19 @@ pub(super) async fn run<W: Write>(
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let wide = out.format == Format::Wide;
-    let request = ListTunnelsRequest { peer: given.peer.unwrap_or_default(), ..Default::default() };
+    let peer = given.peer.unwrap_or_default();
     let mut state = client.state();
-    let answer = client.call("list the tunnels", state.list_tunnels(request)).await?;
+    let mut answer = ListTunnelsResponse::default();
+    loop {
+        let page_token = std::mem::take(&mut answer.next_page_token);
+        let request = ListTunnelsRequest { peer: peer.clone(), page_size: PAGE_SIZE, page_token };
+        let page = client.call("list the tunnels", state.list_tunnels(request)).await?;
+        answer.peers.extend(page.peers);
+        (answer.revision, answer.next_page_token) = (page.revision, page.next_page_token);
+        if answer.next_page_token.is_empty() {
+            break;
+        }
+    }
     let names = answer.peers.iter().map(|peer| peer.name.clone()).collect();
     let text = tinted(&table(&answer.peers, wide).text(), out.colour);
     out.report(&Report { value: &answer, names, text })?;
