@@ -3,11 +3,12 @@ announce again, and which frames came twice.
 """
 
 import contextlib
+import time
 
 from .. import numbered
 from ..capture import Port
 from ..netns import PATIENCE, run as execute, wait_until
-from .pair import COMPUTE, GATEWAYS, VID
+from .pair import COMPUTE, GATEWAYS, REARMED_SECONDS, VID
 
 _RARP = 0x8035
 SILENT, UNWANTED, DOUBLED, ON_SEGMENT, GUEST, SERVER = range(200, 206)  # stations
@@ -111,7 +112,9 @@ def _blackholed(report, pair):
     with _own_guest(pair) as (name, asked, answers):
         before = answers(0) and asked(0)
         heir = pair.gateways[next(other for other in GATEWAYS if other != name)]
-        # Without Raft no new term comes, so its tables still hold the VLAN when the tunnel returns.
+        # Without Raft no new term comes, so its tables still hold the VLAN when the tunnel returns. The other gateway
+        # has to be its backup before that.
+        time.sleep(REARMED_SECONDS)
         pair.management.hold_tcp(True)
         mend = pair.blackhole(name)
         report.check(f"{name} has carrier on the underlay and reaches nobody: the other gateway takes over",
