@@ -103,6 +103,9 @@ pub enum Excess {
         /// How many, at most.
         values: usize,
     },
+    /// The document has too many values to be read.
+    #[error("the document has more than {DOCUMENT_VALUES} keys and values: split it")]
+    DocumentValues,
     /// One object is too long.
     #[error(
         "the object that begins with `{start}` would take {bytes} bytes in a document, and the limit is \
@@ -123,7 +126,7 @@ impl Excess {
             Self::Count { limit, .. } => *limit,
             Self::Links { .. } => SegmentId::MAX.0.into(),
             Self::SiteSize { .. } => DOCUMENT_BYTES,
-            Self::SiteValues { .. } => DOCUMENT_VALUES,
+            Self::SiteValues { .. } | Self::DocumentValues => DOCUMENT_VALUES,
             Self::ObjectSize { .. } => OBJECT_BYTES,
         }
     }

@@ -2,22 +2,36 @@
 
 use granit_parser::{Event, Parser};
 
-use super::{COUNT_LIMITS, Excess};
+use super::{COUNT_LIMITS, DOCUMENT_VALUES, Excess};
 use crate::topology::Topology;
 
 /// No document that is shorter can exceed a limit: an entry takes ten bytes or more.
 const SHORT_DOCUMENT_BYTES: usize = 40_000;
 
-/// Whether a list of the document has more entries than a site may have after `before`. It stops at
-/// the first entry too many, and leaves every mistake to the reader of documents.
+/// Whether a list of the document has more entries than a site may have after `before`, or the document
+/// has too many values. It stops at the first one too many, and leaves every mistake to the reader.
 pub fn check_entries(before: &Topology, text: &str) -> Result<(), Excess> {
     if text.len() < SHORT_DOCUMENT_BYTES {
         return Ok(());
     }
+    scan(before, text, DOCUMENT_VALUES)
+}
+
+pub(super) fn scan(before: &Topology, text: &str, values_max: usize) -> Result<(), Excess> {
     let mut counts = [0; COUNT_LIMITS.len()];
-    let (mut depth, mut list) = (0_usize, None);
+    let (mut depth, mut list, mut values) = (0_usize, None, 0);
     let options = granit_parser::options! { emit_comments: false };
     for (event, _) in Parser::new_from_str_with_options(text, options).map_while(Result::ok) {
+        values += usize::from(matches!(
+            event,
+            Event::Scalar(..)
+                | Event::Alias(..)
+                | Event::MappingStart(..)
+                | Event::SequenceStart(..)
+        ));
+        if values > values_max {
+            return Err(Excess::DocumentValues);
+        }
         match event {
             Event::Scalar(key, ..) if depth == 1 => {
                 list = COUNT_LIMITS.iter().position(|of| of.kind.collection() == key);

@@ -98,3 +98,10 @@ fn a_list_that_is_too_long_is_refused_before_the_rest_of_the_document_is_read() 
     assert_eq!(check_entries(&zones(0), &document(4097)), excess);
     assert_eq!(check_entries(&zones(4200), &document(4200)), Ok(()));
 }
+
+#[test]
+fn the_scan_ends_at_the_first_value_too_many() {
+    let document = "unknown: [[1, 1], [1, 1]]";
+    assert_eq!(entries::scan(&zones(0), document, 9), Ok(()));
+    assert_eq!(entries::scan(&zones(0), document, 8), Err(Excess::DocumentValues));
+}
