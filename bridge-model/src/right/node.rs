@@ -106,6 +106,8 @@ pub struct Node {
     announced: u32,
     announcing: Option<Announcing>,
     settled: Option<Settled>,
+    /// The epoch that the data plane runs. The first one comes with the site, and may run before it is known here.
+    running: Epoch,
 }
 
 impl Node {
@@ -131,6 +133,7 @@ impl Node {
             announced: 0,
             announcing: None,
             settled: None,
+            running: Epoch(0),
         }
     }
 
@@ -325,8 +328,14 @@ impl Node {
                 self.contacts = contacts;
             }
             Event::Configured(timers) => self.configured = timers,
-            Event::Committed(rights) => self.commit(now, rights),
-            Event::Applied(epoch) => self.apply(now, epoch),
+            Event::Committed(rights) => {
+                self.commit(now, rights);
+                self.apply(now, self.running);
+            }
+            Event::Applied(epoch) => {
+                self.running = epoch;
+                self.apply(now, epoch);
+            }
             Event::Received(pulses) => {
                 return pulses.iter().filter_map(|pulse| self.receive(now, pulse)).collect();
             }

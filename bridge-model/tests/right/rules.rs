@@ -228,6 +228,20 @@ fn a_new_term_does_not_postpone_the_verdict_on_a_silent_member() {
 }
 
 #[test]
+fn a_term_is_claimed_also_if_the_workers_run_it_before_it_is_known_to_be_committed() {
+    let now = Duration::ZERO;
+    let mut node = Node::new(now, NodeId(1), Incarnation(1), Timing::of);
+    node.handle(now, Event::Applied(Epoch(1)));
+    assert_eq!(node.claimed(), Epoch(0));
+
+    node.handle(now, Event::Committed(Arc::new(Rights::new(first_term(1), None))));
+    assert_eq!(node.claimed(), Epoch(1));
+
+    node.handle(now, Event::Committed(Arc::new(Rights::new(first_term(2), Some(first_term(1))))));
+    assert_eq!(node.claimed(), Epoch(1), "the workers do not run that one");
+}
+
+#[test]
 fn no_term_is_proposed_until_the_gates_of_every_member_have_had_time_to_open() {
     let skew = Timing::default().skew;
     let mut member = Member::new(3, 1);
