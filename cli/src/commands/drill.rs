@@ -15,7 +15,7 @@ use crate::args::Failover;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{OUTCOME, Output, Report, Table, duration, gap, outcome, vid_ranges};
+use crate::output::{OUTCOME, Output, Report, Table, gap, outage, outcome, vid_ranges};
 
 /// Between two questions.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -65,7 +65,7 @@ pub(super) async fn failover<W: Write>(
     if !given.yes {
         confirm(&format!(
             "Simulate a failure of {what}? Its VLANs stop for up to {}.",
-            duration(expected)
+            outage(expected)
         ))?;
     }
     let task = format!("simulate a failure of {what}");
@@ -148,7 +148,7 @@ fn text(shown: &Shown, wanted: usize, aim: Duration) -> String {
         Table::new(&[&["GATEWAY BRIDGE", "VLANS", "FROM", "TO", "GAP"][..], &OUTCOME].concat());
     for By { to, takeover } in &shown.takeovers {
         let vlans = takeover.vlans.clone().unwrap_or_default();
-        let (gap, vids) = (duration(gap(takeover)), vid_ranges(&vlans.vids));
+        let (gap, vids) = (outage(gap(takeover)), vid_ranges(&vlans.vids));
         let cells = [vlans.gateway_bridge, vids, takeover.from.clone(), to.clone(), gap];
         table.row(cells.into_iter().chain(outcome(takeover)));
     }
@@ -162,8 +162,8 @@ fn text(shown: &Shown, wanted: usize, aim: Duration) -> String {
     format!(
         "{wanted} {noun} of {host} taken over   longest gap {}, {verdict} {}   {twice}\n  \
          the VLANs stay with their new forwarders: there is no fail-back\n\n{}",
-        duration(longest),
-        duration(aim),
+        outage(longest),
+        outage(aim),
         table.text()
     )
 }

@@ -12,7 +12,7 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{
-    Colour, Format, OUTCOME, Output, Report, Table, Tone, duration, gap, grouped, indented, moment,
+    Colour, Format, OUTCOME, Output, Report, Table, Tone, gap, grouped, indented, moment, outage,
     outcome, rate, span, vid_ranges, word,
 };
 
@@ -136,7 +136,7 @@ fn takeovers(convergence: &Convergence, wide: bool) -> Table {
             format!("{}/{}", vlans.gateway_bridge, vid_ranges(&vlans.vids)),
             takeover.from.clone(),
             word(takeover.cause().as_str_name(), "CAUSE_"),
-            duration(gap(takeover)),
+            outage(gap(takeover)),
             duplicates,
             reached,
             takeover.time.as_ref().map_or_else(String::new, moment),

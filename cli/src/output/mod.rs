@@ -15,8 +15,8 @@ use serde::Serialize;
 pub(crate) use self::escape::{indented, json as escaped_json, lines as escaped_lines};
 pub(crate) use self::table::Table;
 pub(crate) use self::text::{
-    OUTCOME, duration, exact_span, gap, grouped, moment, octets, outcome, rate, span, vid_ranges,
-    word, yes,
+    OUTCOME, duration, exact_span, gap, grouped, moment, octets, outage, outcome, rate, span,
+    vid_ranges, word, yes,
 };
 use crate::failure::Failure;
 

@@ -69,6 +69,13 @@ fn durations_show_their_largest_units() {
 }
 
 #[test]
+fn an_outage_keeps_its_fraction_of_a_second() {
+    let shown = [32, 1201, 2500, 30_000].map(|millis| outage(Duration::from_millis(millis)));
+
+    assert_eq!(shown, ["32ms", "1.201s", "2.5s", "30s"]);
+}
+
+#[test]
 fn vid_ranges_are_written_as_in_the_site_file() {
     let ranges = [VidRange { first: 10, last: 10 }, VidRange { first: 20, last: 30 }];
 

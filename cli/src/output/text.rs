@@ -66,6 +66,15 @@ pub(crate) fn duration(span: Duration) -> String {
     }
 }
 
+/// The same with milliseconds up to a minute, for outages: `1.25s`.
+pub(crate) fn outage(span: Duration) -> String {
+    if !(1..60).contains(&span.as_secs()) {
+        return duration(span);
+    }
+    let seconds = format!("{}.{:03}", span.as_secs(), span.subsec_millis());
+    format!("{}s", seconds.trim_end_matches('0').trim_end_matches('.'))
+}
+
 /// Two units, the smaller one only if there is something of it.
 fn two((large, its_unit): (u64, char), (small, unit): (u64, char)) -> String {
     if small == 0 {
