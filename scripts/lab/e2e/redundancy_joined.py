@@ -12,6 +12,7 @@ from .redundancy_lease import judge_return, play, whole
 from .redundancy_ring import ACROSS, Tree, fails
 
 SILENT = 200  # a station that says one word and then listens
+BURST = 32  # frames that a worker takes from a device at once
 UP_SILENT = "overlay to a silent station"
 
 
@@ -73,7 +74,9 @@ def _joined(report, joined):
     fault = play(joined, lambda: joined.cut(name))
     _judge(report, f"{name}, which joins them, is cut off from the cluster", fault)
     across = [part[ACROSS] for part in (fault.during, fault.after)]
-    check_lossless(report, "between the switches", sum(way.lost for way in across), fault.stolen_ms / 1000, fault)
+    # A worker drops what it holds when its lease ends (rule L2), be it on its way from trunk to trunk.
+    check_lossless(report, "between the switches, but for the burst in which the lease ends",
+                   max(0, sum(way.lost for way in across) - BURST), fault.stolen_ms / 1000, fault)
     report.check("and the tree is as it was", tree.ways() == ways, tree.states())
 
     name = joined.holder()
