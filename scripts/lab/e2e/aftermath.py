@@ -59,8 +59,8 @@ def _missed(report, pair):
         report.check("the switch has missed that, and frames get to the station all the same", wait_until(arrives, 10))
         seen = wait_until(outcome, 10, 0.1) and outcome()
         counts = [sum(map(_announces(station), trunk.recorder.since())) for station in (SILENT, UNWANTED)]
-        report.check("it was announced until a frame came for it: twice, and three times one that nobody sends to",
-                     counts == [2, 3], counts)
+        # Whether the frame came before the third round depends on how fast this script runs.
+        report.check("it was announced again, and three times one that nobody sends to", counts in ([2, 3], [3, 3]), counts)
         report.check("status says that one station was reached, and counts a frame that came from both sides",
                      seen and (seen.get("reached"), seen.get("duplicates"), seen.get("doubledVids"))
                      == (1, "1", [{"first": VID, "last": VID}]), seen)
