@@ -4,6 +4,7 @@ Each part runs once, in a process of its own, up to SLUICE_LAB_JOBS at a time wh
 `demo` is a part as well.
 """
 
+import importlib
 import os
 import signal
 import sys
@@ -12,13 +13,6 @@ import traceback
 from .. import parts
 from ..netns import LabError, stay_in_memory
 from ..report import Report
-from . import bridge_fragments
-from . import bridge_groups
-from . import bridge_links
-from . import bridge_programs
-from . import bridge_modes
-from . import bridge_silent
-from . import bridge_macs
 from . import (aggregation, badinput, cluster, cluster_access, cluster_links, cluster_macs, cluster_trouble, crash,
                guide, interfaces, lengths, loops, overlay_bfd, overlay_foreign, overlay_matrix, overlay_moves,
                overlay_mtu, overlay_refused, overlay_transfer, overlay_trunks, overlay_underlay,
@@ -32,13 +26,6 @@ PARTS = {module.__name__.rpartition(".")[2]: module for module in (
     overlay_transfer, overlay_matrix, cluster, cluster_macs, cluster_trouble, cluster_access, guide,
     cluster_links, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_bundled, redundancy_ring,
     redundancy_figures, redundancy_shared, redundancy_joined, redundancy_replaced, redundancy_guard, redundancy_dpdk, redundancy_hostile,
-    bridge_fragments,
-    bridge_groups,
-    bridge_links,
-    bridge_programs,
-    bridge_modes,
-    bridge_silent,
-    bridge_macs,
     redundancy_last, upgrade, interfaces)}
 # These start first, so that no long part is left to run alone at the end.
 SLOWEST = ("redundancy_mlag", "redundancy_lease", "redundancy_ring", "redundancy_joined", "redundancy_bundled",
@@ -55,8 +42,12 @@ BRIDGE = {
     "bridge_silent": (),
     "bridge_macs": (),
 }
+# The same for `./scripts/soak operate`.
+OPERATE = {
+}
+PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE)}
 # Only when they are named.
-LONG = ("overlay_matrix", "redundancy_shared", "upgrade", *BRIDGE)
+LONG = ("overlay_matrix", "redundancy_shared", "upgrade", *BRIDGE, *OPERATE)
 
 
 def main(names):
