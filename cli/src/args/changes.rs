@@ -5,7 +5,8 @@ use std::time::Duration;
 
 use clap::Args;
 
-use super::{Target, target, timeout};
+use super::objects::{Target, target};
+use super::timeout;
 use crate::kind::resource_name;
 
 /// The id of a request.

@@ -2,7 +2,8 @@
 
 use clap::Args;
 
-use super::{RequestId, Target, target};
+use super::RequestId;
+use super::objects::{Target, target};
 
 /// Arguments of `set`.
 #[derive(Debug, Args)]

@@ -1,6 +1,8 @@
 use clap::CommandFactory;
 
+use super::objects::target;
 use super::*;
+use crate::kind::Kind;
 
 #[test]
 fn the_command_line_is_consistent_in_itself() {

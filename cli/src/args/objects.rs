@@ -1,0 +1,78 @@
+//! Arguments of the commands that read objects of the site.
+
+use clap::Args;
+
+use crate::kind::{self, Kind};
+
+/// Arguments of `get`.
+#[derive(Debug, Args)]
+pub(crate) struct Get {
+    /// bridges, trunks, vlanLinks, interfaces, ... in singular or plural, or KIND/NAME
+    #[arg(value_parser = listed)]
+    pub(crate) kind: Listed,
+    /// Name within the kind, for example `web`, or `gw/100` for a VLAN link
+    pub(crate) name: Option<String>,
+}
+
+/// Arguments of `describe`.
+#[derive(Debug, Args)]
+pub(crate) struct Describe {
+    /// bridges, trunks, vlanLinks, ... in singular or plural, or KIND/NAME
+    #[arg(value_parser = target)]
+    pub(crate) kind: Target,
+    /// Name within the kind, for example `web`, or `gw/100` for a VLAN link
+    pub(crate) name: Option<String>,
+}
+
+/// A kind, with or without the name of one object.
+#[derive(Clone, Debug)]
+pub(crate) struct Target {
+    /// The kind.
+    pub(crate) kind: Kind,
+    /// What followed the first `/`.
+    pub(crate) name: Option<String>,
+}
+
+/// What `get` can show.
+#[derive(Clone, Debug)]
+pub(crate) enum Listed {
+    /// Objects of the site.
+    Objects(Target),
+    /// The interfaces of this host, with the name that followed the `/`.
+    Interfaces(Option<String>),
+}
+
+/// Arguments of `wait`.
+#[derive(Debug, Args)]
+pub(crate) struct Wait {
+    /// What to wait for
+    #[arg(long = "for", value_enum, value_name = "CONDITION")]
+    pub(crate) condition: Condition,
+    /// Resource names such as `vlanLinks/gw/100` [default: the whole site]
+    #[arg(value_name = "KIND/NAME", value_parser = target)]
+    pub(crate) objects: Vec<Target>,
+}
+
+/// What can be waited for.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, clap::ValueEnum)]
+pub(crate) enum Condition {
+    /// Every worker of every host runs tables that contain the objects
+    Programmed,
+}
+
+pub(super) fn target(text: &str) -> Result<Target, String> {
+    let (kind, name) = match text.split_once('/') {
+        None => (text, None),
+        Some((_, "")) => return Err("the name after `/` is missing".to_owned()),
+        Some((kind, name)) => (kind, Some(name.to_owned())),
+    };
+    Ok(Target { kind: kind::parse(kind)?, name })
+}
+
+fn listed(text: &str) -> Result<Listed, String> {
+    let (kind, name) = text.split_once('/').map_or((text, None), |(kind, name)| (kind, Some(name)));
+    if kind::is_interface(kind) {
+        return Ok(Listed::Interfaces(name.map(str::to_owned)));
+    }
+    target(text).map(Listed::Objects)
+}
