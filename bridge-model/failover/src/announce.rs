@@ -142,13 +142,11 @@ impl<'a> Plan<'a> {
 
 /// The VIDs that `peer` may have taken over while its tunnel was down. The running tables cannot tell whether it has,
 /// because they keep a VID that was given up until the next assignment.
-pub fn shared_vids(Host { topology, view }: Host<'_>, peer: &Name) -> Vids {
-    let is_shared = |gateway: &&Name| {
-        let has_trunk = |host: &Name| hosts(topology, gateway).any(|one| one == host);
-        view.leases.is_some() && has_trunk(peer) && has_trunk(&view.host)
-    };
-    let shared = topology.gateway_bridges.keys().filter(is_shared);
-    let linked = shared.map(|gateway| (gateway.clone(), topology.linked_vids(gateway)));
+pub fn vids_of_peer(Host { topology, view }: Host<'_>, peer: &Name) -> Vids {
+    let may_forward =
+        |gateway: &&Name| view.leases.is_some() && hosts(topology, gateway).any(|one| one == peer);
+    let gateways = topology.gateway_bridges.keys().filter(may_forward);
+    let linked = gateways.map(|gateway| (gateway.clone(), topology.linked_vids(gateway)));
     linked.filter(|(_, vids)| !vids.is_empty()).collect()
 }
 

@@ -74,7 +74,7 @@ pub enum Event<'a> {
     Underlay(Underlay<'a>),
     /// The control thread has received [`Action::Uplink`].
     Uplink(Link, Host<'a>),
-    /// The tunnel to another gateway is back, with which this host [shares these VIDs](crate::announce::shared_vids).
+    /// The tunnel to a gateway is back, which [may forward these VIDs](crate::announce::vids_of_peer).
     TunnelUp(Vids),
     /// The newest tables forward these VIDs by another trunk than before, or by one that the switch did not hear.
     Rerouted(Vids),
@@ -259,7 +259,7 @@ impl Gateway {
                 self.uplink.in_effect = link;
                 self.tell_unusable(host);
             }
-            Event::TunnelUp(shared) => self.announce_moved(now, &Vids::new(), &shared),
+            Event::TunnelUp(vids) => self.announce_moved(now, &Vids::new(), &vids),
             Event::Rerouted(vids) => self.announce_rerouted(now, &vids),
             Event::Announce(running) => self.announce(now, running),
             Event::Announced(frames) => self.allow_for_sending(frames),

@@ -132,8 +132,7 @@ fn judge_probes(world: &mut World) -> Verdict {
     }
     no_working_trunk_is_withdrawn(world)?;
     match (world.plan.class, world.plan.faults[0].kind) {
-        // Without a withdrawal, recovery is as in class `Two`.
-        (Class::ProbedTwo, _) => Ok(()),
+        (Class::ProbedTwo, _) => forwarding_has_returned(world),
         (_, Kind::Pruned) => {
             world.run_until(world.now + 3000 * MS);
             nothing_moves_and_a_condition_says_so(world, "VLAN_MISSING")
@@ -168,7 +167,7 @@ fn judge(world: &mut World) -> Verdict {
 }
 
 /// Seeds that reach a rare order of events. Every run includes them.
-const RARE: [(Class, u64); 9] = [
+const RARE: [(Class, u64); 10] = [
     (Class::Process, 887),
     (Class::FlapAfterDrain, 815),
     (Class::Drills, 130),
@@ -178,6 +177,7 @@ const RARE: [(Class, u64); 9] = [
     (Class::Two, 919),
     (Class::Three, 279),
     (Class::SilentAndOther, 179),
+    (Class::ProbedTwo, 40),
 ];
 
 /// Two drills overlap so that a whole generation passes without a forwarder, and the takeover after it gets no record.

@@ -8,7 +8,7 @@ use bridge_model::compile::{HostView, InterfaceView, Leases, Link, Numbering, Sc
 use bridge_model::replicated::Replicated;
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{Epoch, MacAddr, Name};
-use failover::announce::{Audience, Plan, Site, shared_vids};
+use failover::announce::{Audience, Plan, Site, vids_of_peer};
 use failover::gateway::{Action, Event, Gateway, Host, LagHold, Peer, Round, Underlay};
 use failover::switchover::{Relay, Step};
 use failover::{member, probing};
@@ -353,7 +353,7 @@ impl DataPlane {
         let steps = self.relay.configure(io.own, (epoch, &self.published.tables.passing));
         self.carry(io, steps);
         for peer in std::mem::take(&mut self.tunnels_up) {
-            self.handle_with_host(io, |host| Event::TunnelUp(shared_vids(host, &peer)));
+            self.handle_with_host(io, |host| Event::TunnelUp(vids_of_peer(host, &peer)));
         }
         self.wake(io, 10);
     }

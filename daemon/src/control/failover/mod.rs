@@ -8,7 +8,7 @@ use std::sync::Arc;
 use bridge_model::compile::Leases;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
-use failover::announce::shared_vids;
+use failover::announce::vids_of_peer;
 use failover::gateway::{self, Action, Change, Event, Gateway, Host};
 use fwd_worker::{Progress, WorkerHandle};
 
@@ -75,8 +75,8 @@ impl Control {
 
     pub(super) fn note_tunnel_up(&mut self, peer: &Name) {
         let site = self.shared.site();
-        let shared = shared_vids(Host { topology: &site.topology, view: &self.view }, peer);
-        self.carry_out(self.failover.keeper.handle(Event::TunnelUp(shared)));
+        let vids = vids_of_peer(Host { topology: &site.topology, view: &self.view }, peer);
+        self.carry_out(self.failover.keeper.handle(Event::TunnelUp(vids)));
     }
 
     pub(super) fn follow_announcements(&mut self) {
