@@ -84,7 +84,7 @@ impl<F: Frame> Egress<F> {
         }
     }
 
-    /// The same for a copy of a frame, which is made only if it can be sent.
+    /// The same for a copy of a frame, which is not made if it is too long to be sent.
     #[inline(never)]
     pub(super) fn tunnel_copy<I: Io<Frame = F>>(
         &mut self,
@@ -94,10 +94,10 @@ impl<F: Frame> Egress<F> {
     ) {
         self.counters.copied(1);
         let pop = out.shape.pop();
-        let flow = out.flow.unwrap_or_else(|| flow_of(frame, pop));
         let octets = padded(frame.octets(), pop);
-        let peer = out.image.peer(out.to).ok_or(DropReason::NoDestination);
-        if let Err(reason) = peer.and_then(|(peer, _)| Way::find(peer, flow, octets))
+        if let Some((peer, _)) = out.image.peer(out.to)
+            && octets > usize::from(peer.max_frame)
+            && let Err(reason) = Way::find(peer, flow_of(frame, pop), octets)
             && in_fragments(frame, reason, out).is_none()
         {
             let origin = self.refused(frame, reason, out);
