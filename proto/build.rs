@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use prost::Message;
 
-const FILES: [&str; 13] = [
+const FILES: [&str; 14] = [
     "v1/cluster",
     "v1/config",
     "v1/credentials",
@@ -20,6 +20,7 @@ const FILES: [&str; 13] = [
     "v1/underlay",
     "cluster/v1/log",
     "cluster/v1/peer",
+    "cluster/v1/relay",
 ];
 
 /// Resources are written to the log and hashed, so their labels need a fixed order.

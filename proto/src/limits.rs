@@ -1,5 +1,7 @@
 //! Sizes and counts that the API and its clients agree on. docs/ops/limits.md lists them for users.
 
+use std::time::Duration;
+
 use bridge_model::preflight::capacity::DOCUMENT_BYTES;
 
 /// The largest Apply request: a document, with room for the escapes that JSON adds to it.
@@ -16,6 +18,18 @@ pub const ANSWER_BYTES_HEADER: &str = "sluice-max-answer-bytes";
 
 /// The most that a client can ask for.
 pub const LARGEST_ANSWER_BYTES: usize = 64 << 20;
+
+/// The metadata in which a client names the member that is to answer. The answer repeats it.
+pub const HOST_HEADER: &str = "sluice-host";
+
+/// The largest request that one member relays to another.
+pub const RELAYED_REQUEST_BYTES: usize = 256 << 10;
+
+/// The largest answer to it.
+pub const RELAYED_ANSWER_BYTES: usize = 16 << 20;
+
+/// How long the other member has for that answer.
+pub const RELAY_TIME: Duration = Duration::from_secs(5);
 
 /// The largest snapshot that can be restored.
 pub const SNAPSHOT_BYTES: usize = 512 << 20;

@@ -40,8 +40,8 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "Leave it out; the message names the object.",
         ),
         ErrorReason::LimitExceeded => (
-            "The change exceeds a limit of this host.",
-            "Make the site smaller, or give the host more memory; the message names the limit.",
+            "The request exceeds a limit of this host.",
+            "Make the site smaller, ask for less, or give the host more memory; the message names the limit.",
         ),
         ErrorReason::StorageFull => (
             "The `state` folder has no space left. Nothing was changed; forwarding goes on.",
@@ -115,7 +115,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
             "Save it with `sluice export`, then join with `--discard-site`.",
         ),
         ErrorReason::UpgradeRequired => (
-            "The change uses a feature that a member's release lacks, or a member is down and cannot be asked.",
+            "The request uses a feature that a member's release lacks, or a member is down and cannot be asked.",
             "Upgrade, start or remove the members that the message names. See docs/ops/upgrade.md.",
         ),
         ErrorReason::NoOtherWay => (

@@ -1,18 +1,20 @@
 //! What the services ask of the member that they speak for.
 
 use std::collections::BTreeMap;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
-use bridge_model::replicated::{Action, Author, NodeId, Replicated, RequestId};
+use bridge_model::replicated::{Action, Author, Member, NodeId, Replicated, RequestId};
 use bridge_model::types::Name;
 use cluster_raft::node::{NodeStatus, Proposed};
 use cluster_security::expiry::Expiry;
+use prost::bytes::Bytes;
 use proto::failure::Failure;
 use proto::v1;
 use proto::v1::rotate_ca_request::Step;
 use tokio::sync::watch;
+use tonic::Status;
 
-use crate::host::{Cluster, Heard, Options, Report};
+use crate::host::{Answerer, Call, Cluster, Heard, Options, Report};
 
 /// A member of a cluster, as the services see it: [`Cluster`], and a stand-in for tests. The methods
 /// are those of [`Cluster`].
@@ -45,6 +47,10 @@ pub trait Backend: std::fmt::Debug + Send + Sync + 'static {
     fn own_report(&self) -> Report;
     /// How many stations a member has announced to this one.
     fn announced(&self, owner: NodeId) -> u64;
+    /// Has another member answer a call.
+    async fn relay(&self, to: &Member, call: Call) -> Result<Bytes, Status>;
+    /// Lets `answerer` answer what other members relay.
+    fn answer_relayed(&self, answerer: Weak<dyn Answerer>);
     /// See the method of `GatewayCluster`.
     async fn init(&self) -> Result<v1::InitClusterResponse, Failure>;
     /// See the method of `GatewayCluster`.
@@ -118,6 +124,12 @@ impl Backend for Cluster {
     }
     fn announced(&self, owner: NodeId) -> u64 {
         self.with_macs(|registry| registry.announced(owner))
+    }
+    async fn relay(&self, to: &Member, call: Call) -> Result<Bytes, Status> {
+        Cluster::relay(self, to, call).await
+    }
+    fn answer_relayed(&self, answerer: Weak<dyn Answerer>) {
+        Cluster::answer_relayed(self, answerer);
     }
     async fn init(&self) -> Result<v1::InitClusterResponse, Failure> {
         Cluster::init(self).await

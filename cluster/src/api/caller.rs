@@ -21,7 +21,7 @@ pub(super) struct Door {
 }
 
 /// Who sent the request: whoever lets it in says so.
-fn caller(extensions: &Extensions) -> Result<Caller, Failure> {
+pub(super) fn caller(extensions: &Extensions) -> Result<Caller, Failure> {
     let unknown = || Failure::new(ErrorReason::Unauthenticated, "the caller is not authenticated");
     extensions.get().cloned().ok_or_else(unknown)
 }

@@ -23,6 +23,7 @@ mod credentials;
 mod failures;
 mod health;
 mod page;
+mod relay;
 mod rest;
 mod server;
 mod wire;
@@ -41,6 +42,7 @@ pub use config::{ConfigService, exceeded, read_whole, truncated};
 pub use failures::{not_found, site as site_mistakes};
 pub use health::{MemberRefusal, health};
 pub use page::page;
+pub use relay::{Reading, Relay};
 pub use server::{Api, ApiServer, Listener};
 
 /// A digest of a request, to tell a repetition from another request with the same id. Members of other

@@ -6,6 +6,7 @@ use std::os::unix::net::UnixListener;
 use std::sync::Arc;
 use std::time::Duration;
 
+use axum::middleware::from_fn_with_state;
 use cluster_security::accept::{self, Kind, Refusals};
 use cluster_security::audit::Audit;
 use cluster_security::authenticate::Authenticator;
@@ -31,7 +32,7 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use super::credentials::CredentialsService;
-use super::{Backend, ClusterService, ConfigService, LocalHost, rest};
+use super::{Backend, ClusterService, ConfigService, LocalHost, Relay, relay, rest};
 
 /// Streams that a client opened and reset before they were taken: more are an attack (CVE-2023-44487).
 const PENDING_RESETS: usize = 64;
@@ -54,6 +55,7 @@ pub struct Api {
     stopping: Arc<watch::Sender<bool>>,
     names: Arc<[String]>,
     routes: Routes,
+    relay: Relay,
 }
 
 /// Where the API is served.
@@ -112,7 +114,8 @@ impl Api {
         let cluster = ClusterService::new(Arc::clone(&backend), host, audit.clone());
         let credentials = CredentialsService::new(Arc::clone(&backend), audit.clone());
         let wall = Arc::clone(&backend.options().wall);
-        let authenticator = Authenticator::new(Arc::new(move || backend.state()), wall, audit);
+        let member = Arc::clone(&backend);
+        let authenticator = Authenticator::new(Arc::new(move || member.state()), wall, audit);
         let (health, health_service) = tonic_health::server::health_reporter();
         let names = [
             "",
@@ -152,8 +155,9 @@ impl Api {
         let routes =
             routes.into_axum_router().route_service("/sluice.v1.GatewayConfig/Apply", apply);
         let routes = Routes::from(routes);
+        let relay = Relay::new(backend, routes.clone());
         let stopping = Arc::new(stopping);
-        Ok(Self { config, cluster, authenticator, health, stopping, names, routes })
+        Ok(Self { config, cluster, authenticator, health, stopping, names, routes, relay })
     }
 
     /// How many requests were refused because it was not known whom they are from, or their role does not
@@ -165,6 +169,11 @@ impl Api {
     /// The service of the site, for whoever asks on this host without a connection.
     pub fn config(&self) -> &ConfigService {
         &self.config
+    }
+
+    /// Reads the state of this host or of another member, without a connection to the API.
+    pub fn relay(&self) -> &Relay {
+        &self.relay
     }
 
     /// Serves on `listener`. Call it within the runtime.
@@ -197,7 +206,9 @@ impl Api {
     {
         let rest = rest::router(self.config.clone(), self.cluster.clone());
         // What neither has is answered by gRPC or REST, as the request is one of the two.
-        let routes = self.routes.clone().into_axum_router().fallback(rest::unknown).merge(rest);
+        let routes = self.routes.clone().into_axum_router().fallback(rest::unknown);
+        let routes =
+            routes.layer(from_fn_with_state(self.relay.clone(), relay::by_host)).merge(rest);
         let (stop, mut stopped) = watch::channel(false);
         let slots = Arc::new(Semaphore::new(CONNECTIONS));
         // Who comes when all are taken waits in the system's queue.

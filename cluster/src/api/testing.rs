@@ -27,7 +27,7 @@ use tonic::service::Routes;
 use tonic::transport::{Channel, Endpoint};
 
 use super::{Api, ApiServer, Backend, Listener, LocalHost};
-use crate::host::{Heard, Options, Report};
+use crate::host::{Answerer, Call, Heard, Options, Report};
 
 /// A member that decides alone.
 #[derive(Debug)]
@@ -191,6 +191,10 @@ impl Backend for FakeMember {
     fn announced(&self, _: NodeId) -> u64 {
         0
     }
+    async fn relay(&self, _: &Member, _: Call) -> Result<prost::bytes::Bytes, tonic::Status> {
+        Ok(not_here()?)
+    }
+    fn answer_relayed(&self, _: std::sync::Weak<dyn Answerer>) {}
     async fn init(&self) -> Result<v1::InitClusterResponse, Failure> {
         not_here()
     }

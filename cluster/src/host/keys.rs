@@ -46,6 +46,7 @@ pub(crate) struct Trust {
     heartbeat_key: Mutex<Option<HeartbeatKey>>,
     renewal: Renewal,
     wall: Wall,
+    relays: GrpcTransport,
 }
 
 impl std::fmt::Debug for Trust {
@@ -75,6 +76,7 @@ impl Trust {
         let holds_key = matches!(files.load_ca(Root::Peer), Ok(Some(_)));
         let renewal = if holds_key { Renewal::Itself } else { Renewal::ByOthers };
         Ok(Some(Self {
+            relays: GrpcTransport::new(Arc::clone(&material), own.identity.cluster),
             files,
             material,
             own,
@@ -163,6 +165,11 @@ impl Trust {
     /// The way to other members.
     pub(crate) fn transport(&self) -> Arc<dyn Transport> {
         Arc::new(GrpcTransport::new(self.material.clone(), self.own.identity.cluster))
+    }
+
+    /// The way for relayed reads, which share no connection with Raft or gossip.
+    pub(crate) fn relays(&self) -> &GrpcTransport {
+        &self.relays
     }
 
     /// Whether the certificate of this member should be renewed by now.

@@ -3,7 +3,7 @@
 //!
 //! ```text
 //!   Cluster       the handle; it sends orders to the supervisor
-//!   runtime       the supervisor that runs the Raft node, the listener for members, gossip
+//!   runtime       the supervisor that runs the Raft node, the listener for members, gossip, relayed reads
 //!   certificates  renewal, CA rotation, the certificate of the API server
 //!   membership    founding, joining, admitting and removing members
 //!   state         what these share: the replicated state, MACs, reports, keys, the directory
@@ -53,6 +53,7 @@ pub use self::report::{Heard, Report, SILENCE, stranded};
 use self::runtime::supervisor;
 use self::state::Shared;
 use crate::leases::Leases;
+pub use crate::transport::relay::{Answerer, Call};
 
 /// What a host brings.
 #[derive(Clone)]

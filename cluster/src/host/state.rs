@@ -3,7 +3,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
-use std::sync::{Arc, OnceLock};
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bridge_model::assignment::Generation;
@@ -25,6 +25,7 @@ use super::directory::Directory;
 use super::keys::Trust;
 use super::{Options, Report, free_space};
 use crate::leases::Leases;
+use crate::transport::relay::Answerer;
 
 /// The listener for remote clients, as far as it exists.
 #[derive(Clone, Debug, Default)]
@@ -48,6 +49,8 @@ pub(crate) struct Shared {
     /// Held by a join: all of them stage their keys in the same directory.
     pub(crate) joining: tokio::sync::Mutex<()>,
     pub(crate) remote_api: Mutex<RemoteApi>,
+    /// Who answers relayed reads. It holds the cluster, so it is not held here.
+    pub(crate) answerer: Mutex<Option<Weak<dyn Answerer>>>,
     /// The thread of the leases, if this host can be reached.
     pub(crate) leases: OnceLock<Leases>,
     registry: Mutex<Registry>,
@@ -98,6 +101,7 @@ impl Shared {
             trust: Mutex::default(),
             joining: tokio::sync::Mutex::default(),
             remote_api: Mutex::default(),
+            answerer: Mutex::default(),
             leases: OnceLock::new(),
             registry: Mutex::new(Registry::new(NodeId(0), Limits::default())),
             macs_due: watch::Sender::new(0),

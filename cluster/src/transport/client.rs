@@ -16,12 +16,16 @@ use cluster_security::tls;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use proto::cluster::peer_client::PeerClient;
-use proto::cluster::{PeerRequest, PeerResponse};
+use proto::cluster::relay_client::RelayClient;
+use proto::cluster::{PeerRequest, PeerResponse, RelayRequest, RelayResponse};
+use proto::limits::RELAYED_ANSWER_BYTES;
 use rustls::ClientConfig;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
+
+use super::relay::ENVELOPE_BYTES;
 
 /// How long a connection may take to be made.
 const CONNECT_LIMIT: Duration = Duration::from_secs(3);
@@ -107,6 +111,22 @@ impl GrpcTransport {
         }
         channels.insert(to.clone(), (channel.clone(), generation));
         Ok(channel)
+    }
+
+    /// Relays the call of a client, without a time limit.
+    pub(crate) async fn relay(
+        &self,
+        to: &Callee,
+        request: RelayRequest,
+    ) -> Result<RelayResponse, tonic::Status> {
+        let channel =
+            self.channel(to).map_err(|error| tonic::Status::unavailable(error.to_string()))?;
+        let mut client = RelayClient::new(channel)
+            .max_decoding_message_size(RELAYED_ANSWER_BYTES + ENVELOPE_BYTES);
+        client.read(request).await.map(tonic::Response::into_inner).inspect_err(|_| {
+            // The next attempt does not wait on a connection that may be dead.
+            self.channels.lock().remove(to);
+        })
     }
 }
 

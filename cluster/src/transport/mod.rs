@@ -1,6 +1,7 @@
 //! Messages between members over gRPC with mutual TLS: the two ends of [`cluster_raft::transport`].
 
 pub(crate) mod client;
+pub(crate) mod relay;
 pub(crate) mod server;
 mod slots;
 #[cfg(test)]

@@ -55,6 +55,13 @@ pub(crate) struct Gate {
     wall: Wall,
 }
 
+impl Gate {
+    /// For the members of `cluster`.
+    pub(crate) fn new(cluster: ClusterId, wall: &Wall) -> Self {
+        Self { cluster, wall: Arc::clone(wall) }
+    }
+}
+
 impl fmt::Debug for Gate {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Gate").field("cluster", &self.cluster).finish_non_exhaustive()
@@ -94,7 +101,7 @@ impl PeerService {
         knows: Acquaintance,
         handler: Arc<dyn PeerHandler>,
     ) -> InterceptedService<PeerServer<Self>, Gate> {
-        let gate = Gate { cluster, wall: Arc::clone(&wall) };
+        let gate = Gate::new(cluster, &wall);
         let server = PeerServer::new(Self { cluster, node, wall, knows, handler })
             .max_decoding_message_size(MESSAGE_OCTETS)
             .max_encoding_message_size(MESSAGE_OCTETS);

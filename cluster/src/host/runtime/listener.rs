@@ -1,4 +1,4 @@
-//! The listener for members: mutual TLS, the service for members, and the one for hosts that join.
+//! The listener for members: mutual TLS, the services for members, and the one for hosts that join.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
@@ -6,15 +6,19 @@ use std::sync::Arc;
 use cluster_security::accept::Refusals;
 use cluster_security::tls;
 use proto::cluster::admission_server::AdmissionServer;
+use proto::cluster::relay_server::RelayServer;
 use tokio::net::TcpListener;
 use tonic::service::Routes;
+use tonic::service::interceptor::InterceptedService;
 
 use super::peer_handler::HostHandler;
+use super::relay::RelayService;
 use crate::host::StartError;
 use crate::host::keys::Trust;
 use crate::host::membership::admission::Admission;
 use crate::host::state::Shared;
-use crate::transport::server::{self, PeerService, Serving};
+use crate::transport::relay;
+use crate::transport::server::{self, Gate, PeerService, Serving};
 
 /// The largest request of a host that joins, in octets.
 const ADMISSION_LIMIT: usize = 16 * 1024;
@@ -74,6 +78,9 @@ fn serve(
     );
     let admission = AdmissionServer::new(Admission::new(shared.clone()))
         .max_decoding_message_size(ADMISSION_LIMIT);
-    let routes = Routes::new(peers).add_service(admission);
+    let relayed = RelayServer::new(RelayService(Arc::clone(shared)))
+        .max_decoding_message_size(relay::REQUEST_BYTES);
+    let relayed = InterceptedService::new(relayed, Gate::new(me.cluster, &shared.options.wall));
+    let routes = Routes::new(peers).add_service(admission).add_service(relayed);
     Ok(server::serve(listener, config, refusals, routes))
 }

@@ -3,5 +3,6 @@
 mod gossip;
 mod listener;
 mod peer_handler;
+mod relay;
 pub(super) mod supervisor;
 mod switchable;

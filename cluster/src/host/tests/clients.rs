@@ -19,7 +19,7 @@ use crate::api::{Api, ApiServer, Listener, LocalHost};
 
 /// A host that accepts every site and forwards nothing.
 #[derive(Debug)]
-struct Idle;
+pub(super) struct Idle;
 
 #[tonic::async_trait]
 impl LocalHost for Idle {

@@ -4,6 +4,7 @@ mod clients;
 mod expiry;
 mod joining;
 mod keys;
+mod relay;
 mod rotation;
 mod running;
 mod storage;

@@ -1,0 +1,178 @@
+//! Lets a client of any member read the state of any other.
+//!
+//! ```text
+//!   client --sluice-host: gw-b--> Relay of gw-a --members' TLS--> Local of gw-b --> its services
+//! ```
+//!
+//! The member that is asked authenticates the client and vouches for its name and role; both members
+//! check the method and the role. Messages stay encoded on the way, so a method needs nothing but a row
+//! in `methods`.
+
+mod local;
+mod methods;
+mod opaque;
+
+use std::sync::Arc;
+
+use axum::extract::{Request as HttpRequest, State};
+use axum::middleware::Next;
+use axum::response::{IntoResponse as _, Response};
+use bridge_model::nearest::nearest;
+use bridge_model::replicated::Member;
+use bridge_model::text::Quoted;
+use bridge_model::types::Name;
+use cluster_security::{Caller, roles};
+use prost::Message;
+use prost::bytes::Bytes;
+use proto::failure::Failure;
+use proto::limits::{HOST_HEADER, RELAY_TIME, RELAYED_REQUEST_BYTES};
+use proto::v1::ErrorReason;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tonic::server::Grpc;
+use tonic::service::Routes;
+use tonic::{Request, Status};
+
+use self::local::Local;
+use self::opaque::Opaque;
+use super::{Backend, caller};
+use crate::host::Call;
+
+/// How many calls this host has under way to other members at once.
+const ASKING: usize = 32;
+
+/// Who reads what on which host.
+#[derive(Clone, Copy, Debug)]
+pub struct Reading<'a> {
+    /// Who asks.
+    pub caller: &'a Caller,
+    /// The name of a member; empty for this one.
+    pub host: &'a str,
+    /// The path of a unary method, for example `/sluice.v1.GatewayState/ListPorts`.
+    pub method: &'a str,
+}
+
+/// Calls a read-only method on this host or on another member. A clone is another handle to it.
+#[derive(Clone, Debug)]
+pub struct Relay {
+    backend: Arc<dyn Backend>,
+    local: Arc<Local>,
+    slots: Arc<Semaphore>,
+}
+
+impl Relay {
+    /// Answers other members from `routes` for as long as a handle lives. Call it within the runtime of
+    /// the API.
+    pub(super) fn new(backend: Arc<dyn Backend>, routes: Routes) -> Self {
+        let local = Arc::new(Local::new(routes, backend.options()));
+        let answerer = Arc::downgrade(&local);
+        backend.answer_relayed(answerer);
+        Self { backend, local, slots: Arc::new(Semaphore::new(ASKING)) }
+    }
+
+    /// The answer of a method.
+    ///
+    /// # Errors
+    /// Those of the method; the role does not allow it; the host is no member or does not answer.
+    pub async fn read<A: Message + Default>(
+        &self,
+        reading: Reading<'_>,
+        request: &impl Message,
+    ) -> Result<A, Status> {
+        let Reading { caller, host, method } = reading;
+        let request = request.encode_to_vec().into();
+        let call = Call { caller: caller.clone(), method: method.to_owned(), request };
+        let response = if self.is_here(host) {
+            self.local.call(call).await?
+        } else {
+            self.forward(host, call).await?
+        };
+        A::decode(response).map_err(|error| {
+            let message = format!("the answer to {method} cannot be read: {error}");
+            Failure::new(ErrorReason::Internal, message).into()
+        })
+    }
+
+    fn is_here(&self, host: &str) -> bool {
+        host.is_empty() || host == self.backend.options().name.as_str()
+    }
+
+    async fn forward(&self, host: &str, call: Call) -> Result<Bytes, Status> {
+        if !methods::is_relayed(&call.method) {
+            return Err(not_relayed(&call.method).into());
+        }
+        roles::authorise(&call.method, &call.caller)?;
+        if call.request.len() > RELAYED_REQUEST_BYTES {
+            let limit = RELAYED_REQUEST_BYTES >> 10;
+            let message = format!("the request exceeds the {limit} KiB that members relay");
+            return Err(Failure::new(ErrorReason::LimitExceeded, message).into());
+        }
+        let member = self.member(host)?;
+        let slot = timeout(RELAY_TIME, self.slots.acquire()).await.ok().and_then(Result::ok);
+        let _slot = slot.ok_or_else(|| overloaded(&self.backend.options().name))?;
+        self.backend.relay(&member, call).await
+    }
+
+    fn member(&self, host: &str) -> Result<Member, Failure> {
+        let state = self.backend.state();
+        if let Some(member) = state.members.iter().find(|member| member.name.as_str() == host) {
+            return Ok(member.clone());
+        }
+        let names = state.members.iter().map(|member| member.name.as_str());
+        let hint = nearest(host, names).map_or_else(
+            || "see `sluice cluster status`".to_owned(),
+            |name| format!("did you mean `{name}`?"),
+        );
+        let message = format!("the cluster has no member {}: {hint}", Quoted(host));
+        Err(Failure::new(ErrorReason::ResourceNotFound, message).with("member", &host))
+    }
+
+    /// Answers a gRPC request from another member.
+    async fn serve(self, host: String, request: HttpRequest) -> Response {
+        let method = request.uri().path().to_owned();
+        let service = tower::service_fn(move |request: Request<Bytes>| {
+            let (relay, host, method) = (self.clone(), host.clone(), method.clone());
+            async move {
+                let caller = caller::caller(request.extensions())?;
+                let call = Call { caller, method, request: request.into_inner() };
+                relay.forward(&host, call).await.map(tonic::Response::new)
+            }
+        });
+        let mut server = Grpc::new(Opaque).max_decoding_message_size(RELAYED_REQUEST_BYTES);
+        server.unary(service, request).await.into_response()
+    }
+}
+
+/// Stands before the gRPC services, and takes the requests that name another host. The answer repeats
+/// the name: release 0.1.0 ignores it and answers for itself, and a client has to be able to tell.
+pub(super) async fn by_host(
+    State(relay): State<Relay>,
+    request: HttpRequest,
+    next: Next,
+) -> Response {
+    let Some(named) = request.headers().get(HOST_HEADER).cloned() else {
+        return next.run(request).await;
+    };
+    let host = String::from_utf8_lossy(named.as_bytes()).into_owned();
+    let mut response = if relay.is_here(&host) {
+        next.run(request).await
+    } else {
+        relay.serve(host, request).await
+    };
+    response.headers_mut().insert(HOST_HEADER, named);
+    response
+}
+
+fn not_relayed(method: &str) -> Failure {
+    let message = format!(
+        "{} cannot be addressed to another host, because it does not only read the state of one: \
+         leave out `{HOST_HEADER}`, or connect to that host",
+        Quoted(method)
+    );
+    Failure::new(ErrorReason::FieldInvalid, message)
+}
+
+fn overloaded(member: &Name) -> Failure {
+    let message = format!("{member} is busy with other relayed requests: try again");
+    Failure::new(ErrorReason::Overloaded, message).with("member", member)
+}

@@ -1,0 +1,109 @@
+//! The end of every relayed call: the gRPC services of this host, called without a connection.
+
+use std::sync::Arc;
+
+use axum::http::uri::PathAndQuery;
+use bridge_model::replicated::MemberRole;
+use cluster_security::roles;
+use prost::bytes::Bytes;
+use proto::failure::Failure;
+use proto::limits::{LARGEST_ANSWER_BYTES, RELAY_TIME, RELAYED_ANSWER_BYTES};
+use proto::v1::ErrorReason;
+use tokio::runtime::Handle;
+use tokio::sync::Semaphore;
+use tokio::time::timeout;
+use tonic::client::Grpc;
+use tonic::service::Routes;
+use tonic::{Code, Request, Status};
+
+use super::opaque::Opaque;
+use super::{methods, not_relayed, overloaded};
+use crate::host::{Answerer, Call, Options};
+
+/// How many calls of other members this host works on at once.
+const ANSWERING: usize = 8;
+
+/// The services of this host. No relay stands before them, so a call cannot go round.
+#[derive(Clone, Debug)]
+pub(super) struct Local {
+    routes: Routes,
+    options: Arc<Options>,
+    runtime: Handle,
+    slots: Arc<Semaphore>,
+}
+
+impl Local {
+    /// Call it within the runtime of the API.
+    pub(super) fn new(routes: Routes, options: &Options) -> Self {
+        Self {
+            routes: routes.prepare(),
+            options: Arc::new(options.clone()),
+            runtime: Handle::current(),
+            slots: Arc::new(Semaphore::new(ANSWERING)),
+        }
+    }
+
+    /// Calls a method, if the caller's role allows it.
+    pub(super) async fn call(&self, call: Call) -> Result<Bytes, Status> {
+        let path = PathAndQuery::try_from(call.method.as_str());
+        let path = path.map_err(|_| not_relayed(&call.method))?;
+        roles::authorise(&call.method, &call.caller)?;
+        let mut request = Request::new(call.request);
+        request.extensions_mut().insert(call.caller);
+        // A router is always ready.
+        let mut client =
+            Grpc::new(self.routes.clone()).max_decoding_message_size(LARGEST_ANSWER_BYTES);
+        match client.unary(request, path, Opaque).await {
+            Ok(response) => Ok(response.into_inner()),
+            Err(status) if status.code() == Code::Unimplemented && status.details().is_empty() => {
+                Err(self.lacks(&call.method).into())
+            }
+            Err(status) => Err(status),
+        }
+    }
+
+    fn lacks(&self, method: &str) -> Failure {
+        let Options { name, role, version, .. } = &*self.options;
+        if *role == MemberRole::Witness {
+            let message = format!(
+                "{name} is a witness, which has no ports and forwards nothing: name another host, \
+                 or see `sluice cluster status`"
+            );
+            return Failure::new(ErrorReason::FieldInvalid, message).with("member", name);
+        }
+        let message = format!("{name} runs release {version}, which lacks {method}: upgrade it");
+        Failure::new(ErrorReason::UpgradeRequired, message).with("member", name)
+    }
+
+    async fn answer_in_turn(self, call: Call) -> Result<Bytes, Status> {
+        let name = &self.options.name;
+        // Soon enough for the member that asked to hear why.
+        let slot = timeout(RELAY_TIME / 2, self.slots.acquire()).await;
+        let _slot = slot.ok().and_then(Result::ok).ok_or_else(|| overloaded(name))?;
+        let response = self.call(call).await?;
+        if response.len() > RELAYED_ANSWER_BYTES {
+            let message = format!(
+                "the answer of {name} exceeds the {} MiB that members relay: ask for less, or ask \
+                 that host directly",
+                RELAYED_ANSWER_BYTES >> 20
+            );
+            return Err(Failure::new(ErrorReason::LimitExceeded, message).into());
+        }
+        Ok(response)
+    }
+}
+
+#[tonic::async_trait]
+impl Answerer for Local {
+    async fn answer(&self, call: Call) -> Result<Bytes, Status> {
+        if !methods::is_relayed(&call.method) {
+            let is_known = roles::needed(&call.method).is_some();
+            let why = if is_known { not_relayed(&call.method) } else { self.lacks(&call.method) };
+            return Err(why.into());
+        }
+        // The task keeps its slot until the work is done, even if the member that asked has given up.
+        let answer = self.runtime.spawn(self.clone().answer_in_turn(call)).await;
+        let stopping = format!("{} is stopping", self.options.name);
+        answer.map_err(|_| Failure::new(ErrorReason::Stopping, stopping))?
+    }
+}

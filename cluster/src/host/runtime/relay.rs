@@ -1,0 +1,112 @@
+//! The cluster's part in relayed reads: the way to another member, and whose word counts for what.
+//!
+//! Relayed reads have connections of their own, and the API's threads do the work at both ends. The
+//! cluster's threads only move the bytes of the member that answers.
+
+use std::sync::{Arc, Weak};
+
+use bridge_model::replicated::{ApiRole, Member, MemberRole};
+use cluster_raft::transport::{Callee, Lane};
+use cluster_security::Caller;
+use cluster_security::accept::Origin;
+use prost::bytes::Bytes;
+use proto::cluster::relay_server::Relay;
+use proto::cluster::{RelayRequest, RelayResponse};
+use proto::failure::Failure;
+use proto::limits::RELAY_TIME;
+use proto::replicated::api_role;
+use proto::v1::ErrorReason;
+use tonic::{Code, Request, Response, Status};
+
+use crate::host::Cluster;
+use crate::host::failures::not_initialised;
+use crate::host::state::Shared;
+use crate::transport::client::reason;
+use crate::transport::relay::{Answerer, Call, packed, unpacked};
+
+impl Cluster {
+    /// Has the member `to` answer a call. It needs no leader and no store. The connection belongs to the
+    /// runtime of the caller.
+    ///
+    /// # Errors
+    /// What the method answered, or why the member was not asked.
+    pub async fn relay(&self, to: &Member, call: Call) -> Result<Bytes, Status> {
+        let trust = self.shared.trust().ok_or_else(not_initialised)?;
+        let callee = Callee { node: to.id, address: to.address.clone(), lane: Lane::Bulk };
+        match tokio::time::timeout(RELAY_TIME, trust.relays().relay(&callee, call.into())).await {
+            Ok(Ok(answer)) => unpacked(answer),
+            Ok(Err(status)) if status.code() == Code::Unimplemented => Err(too_old(to).into()),
+            Ok(Err(status)) => Err(unreachable(to, &reason(&status)).into()),
+            Err(_) => {
+                let why = format!("timed out after {} s", RELAY_TIME.as_secs());
+                Err(unreachable(to, &why).into())
+            }
+        }
+    }
+
+    /// Lets `answerer` answer what other members relay, for as long as it lives.
+    pub fn answer_relayed(&self, answerer: Weak<dyn Answerer>) {
+        *self.shared.answerer.lock() = Some(answerer);
+    }
+}
+
+fn unreachable(member: &Member, why: &str) -> Failure {
+    let Member { name, address, .. } = member;
+    let message = format!("{name} does not answer at {address}: {why}");
+    Failure::new(ErrorReason::MemberUnreachable, message).with("member", name)
+}
+
+fn too_old(member: &Member) -> Failure {
+    let name = &member.name;
+    let message = format!(
+        "{name} runs release 0.1.0, which answers only its own clients: ask it directly, or upgrade it"
+    );
+    Failure::new(ErrorReason::UpgradeRequired, message).with("member", name)
+}
+
+/// The highest role that a member can vouch for: what it could do by itself. A member that this one has
+/// not heard of yet has no `role`.
+const fn vouches_for(role: Option<MemberRole>) -> ApiRole {
+    match role {
+        Some(MemberRole::Gateway | MemberRole::Witness) => ApiRole::Admin,
+        Some(MemberRole::Host) => ApiRole::Provisioner,
+        None => ApiRole::Viewer,
+    }
+}
+
+/// The service `Relay`.
+#[derive(Debug)]
+pub(super) struct RelayService(pub(super) Arc<Shared>);
+
+impl RelayService {
+    /// The client of the member at `origin`, as this host knows it.
+    fn caller(&self, origin: Option<&Origin>, request: &RelayRequest) -> Result<Caller, Failure> {
+        let refused = |message: String| Failure::new(ErrorReason::Unauthenticated, message);
+        let Some(Origin::Member(remote, sender)) = origin else {
+            return Err(refused("only members may relay".to_owned()));
+        };
+        let state = self.0.state();
+        sender.check_issuers(&state.authorities.retired)?;
+        if self.0.is_stranger(sender.identity.node, Some(sender.key)) {
+            return Err(refused(format!("{} is not a member of this cluster", sender.identity)));
+        }
+        let member = state.members.get(sender.identity.node).filter(|one| one.key == sender.key);
+        let via = member.map_or_else(|| sender.identity.to_string(), |one| one.name.to_string());
+        let role = api_role("role", request.role)?.min(vouches_for(member.map(|one| one.role)));
+        Ok(Caller { name: format!("{} via {via}", request.caller), role, remote: Some(*remote) })
+    }
+}
+
+#[tonic::async_trait]
+impl Relay for RelayService {
+    async fn read(
+        &self,
+        request: Request<RelayRequest>,
+    ) -> Result<Response<RelayResponse>, Status> {
+        let caller = self.caller(request.extensions().get(), request.get_ref())?;
+        let answerer = self.0.answerer.lock().as_ref().and_then(Weak::upgrade);
+        let answerer = answerer.ok_or_else(|| Status::unavailable("it is starting or stopping"))?;
+        let RelayRequest { method, request, .. } = request.into_inner();
+        Ok(Response::new(packed(answerer.answer(Call { caller, method, request }).await)))
+    }
+}

@@ -1,0 +1,116 @@
+//! Reads that one real member relays to another.
+
+use axum::Extension;
+use bridge_model::replicated::ApiRole;
+use cluster_security::Caller;
+use prost::bytes::Bytes;
+use proto::limits::{HOST_HEADER, RELAYED_ANSWER_BYTES};
+use proto::v1::ErrorReason;
+use proto::v1::gateway_cluster_client::GatewayClusterClient;
+use tonic::service::Routes;
+use tonic::{Request, Status};
+
+use super::clients::{Idle, Remote, certificate, with_certificate};
+use super::*;
+use crate::api::{Api, Reading};
+use crate::host::Call;
+
+const STATUS: &str = "/sluice.v1.GatewayState/GetStatus";
+const PORTS: &str = "/sluice.v1.GatewayState/ListPorts";
+const TRANSFER: &str = "/sluice.v1.GatewayCluster/TransferLeader";
+
+async fn api(host: &Host, routes: Routes) -> Api {
+    Api::new(Arc::new(host.it().clone()), Arc::new(Idle), None, |_| routes, &[]).await.unwrap()
+}
+
+/// `GetStatus` fails with the name and role of its caller, and `ListPorts` says too much.
+fn probes() -> Routes {
+    let who = async |Extension(caller): Extension<Caller>| {
+        let failure =
+            Failure::new(ErrorReason::Internal, format!("{} {}", caller.name, caller.role));
+        Status::from(failure).into_http::<axum::body::Body>()
+    };
+    let long = async |request: axum::extract::Request| {
+        let answer = tower::service_fn(|_: Request<v1::GetStatusRequest>| async {
+            let host = "x".repeat(RELAYED_ANSWER_BYTES);
+            Ok::<_, Status>(tonic::Response::new(v1::Status { host, ..v1::Status::default() }))
+        });
+        let codec = tonic_prost::ProstCodec::<v1::Status, v1::GetStatusRequest>::default();
+        tonic::server::Grpc::new(codec).unary(answer, request).await
+    };
+    let router = Routes::default().into_axum_router();
+    router.route(STATUS, axum::routing::post(who)).route(PORTS, axum::routing::post(long)).into()
+}
+
+fn alice(role: ApiRole) -> Caller {
+    Caller { name: "alice".to_owned(), role, remote: None }
+}
+
+async fn refusal(from: &Api, role: ApiRole, host: &str, method: &str) -> Failure {
+    let reading = Reading { caller: &alice(role), host, method };
+    let answer = from.relay().read::<v1::Status>(reading, &v1::GetStatusRequest {}).await;
+    Failure::from_status(&answer.unwrap_err()).unwrap()
+}
+
+async fn joined(founder: &Host, label: &str, role: v1::MemberRole) -> Host {
+    let is_witness = role == v1::MemberRole::Witness;
+    let own = if is_witness { MemberRole::Witness } else { MemberRole::Gateway };
+    let host = Host::with(label, |options| options.role = own).await;
+    host.settled().await;
+    host.join(&founder.token(role).await.unwrap()).await.unwrap();
+    host
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn any_member_reads_another_under_the_role_of_its_client_and_says_why_it_cannot() {
+    let gateway = founder().await;
+    let witness = joined(&gateway, "w-1", v1::MemberRole::Witness).await;
+    let compute = joined(&gateway, "cn-1", v1::MemberRole::Host).await;
+    let knows_all = |host: &&Host| host.it().state().members.iter().count() == 3;
+    until("three members", || [&gateway, &witness, &compute].iter().all(knows_all)).await;
+    let remote = Remote::of(&gateway).await;
+    let of_gateway = api(&gateway, probes()).await;
+    let of_witness = api(&witness, Routes::default()).await;
+    let of_compute = api(&compute, Routes::default()).await;
+
+    let channel = remote.channel(with_certificate(&certificate(&gateway).await));
+    for host in ["gw-a", "w-1", "cn-1"] {
+        let mut request = Request::new(v1::GetClusterRequest {});
+        request.metadata_mut().insert(HOST_HEADER, host.parse().unwrap());
+        let answer = GatewayClusterClient::new(channel.clone()).get_cluster(request).await.unwrap();
+        assert_eq!(answer.metadata().get(HOST_HEADER).unwrap(), host);
+        assert_eq!(answer.get_ref().member, host);
+    }
+
+    for (from, role, seen) in [
+        (&of_witness, ApiRole::Viewer, "alice via w-1 viewer"),
+        (&of_witness, ApiRole::Admin, "alice via w-1 admin"),
+        (&of_compute, ApiRole::Admin, "alice via cn-1 provisioner"),
+        (&of_gateway, ApiRole::Viewer, "alice viewer"),
+    ] {
+        assert_eq!(refusal(from, role, "gw-a", STATUS).await.message, seen);
+    }
+
+    for (host, method, reason, words) in [
+        ("gw-z", STATUS, ErrorReason::ResourceNotFound, "no member \"gw-z\""),
+        ("w-1", STATUS, ErrorReason::FieldInvalid, "w-1 is a witness"),
+        ("gw-a", TRANSFER, ErrorReason::FieldInvalid, "cannot be addressed"),
+        ("gw-a", PORTS, ErrorReason::LimitExceeded, "16 MiB"),
+        ("", TRANSFER, ErrorReason::RoleInsufficient, "needs admin"),
+    ] {
+        let refused = refusal(&of_compute, ApiRole::Viewer, host, method).await;
+        assert_eq!(refused.reason, reason, "{refused}");
+        assert!(refused.message.contains(words), "{refused}");
+    }
+
+    // The member that answers does not rely on the checks of the one that asks.
+    let to = gateway.it().state().members.by_name(&name("gw-a")).unwrap().clone();
+    let call =
+        Call { caller: alice(ApiRole::Admin), method: TRANSFER.into(), request: Bytes::new() };
+    let refused = witness.it().relay(&to, call).await.unwrap_err();
+    assert!(refused.message().contains("cannot be addressed"), "{refused}");
+
+    compute.it().stop().await;
+    let refused = refusal(&of_gateway, ApiRole::Viewer, "cn-1", STATUS).await;
+    assert_eq!(refused.reason, ErrorReason::MemberUnreachable, "{refused}");
+}

@@ -1,0 +1,61 @@
+//! Reads that one member does for the client of another, as they travel.
+
+use std::fmt;
+
+use cluster_security::Caller;
+use prost::bytes::Bytes;
+use proto::cluster::{RelayRequest, RelayResponse};
+use proto::limits::RELAYED_REQUEST_BYTES;
+use proto::replicated::api_role_number;
+use tonic::{Code, Status};
+
+/// What a message between members holds beside the relayed one: names, or an error.
+pub(crate) const ENVELOPE_BYTES: usize = 16 << 10;
+
+/// The largest [`RelayRequest`].
+pub(crate) const REQUEST_BYTES: usize = RELAYED_REQUEST_BYTES + ENVELOPE_BYTES;
+
+/// A call of a unary method of the API.
+#[derive(Clone, Debug)]
+pub struct Call {
+    /// Who asks.
+    pub caller: Caller,
+    /// The path of the method.
+    pub method: String,
+    /// The encoded request.
+    pub request: Bytes,
+}
+
+/// The API of this host, for the calls that other members relay to it.
+#[tonic::async_trait]
+pub trait Answerer: fmt::Debug + Send + Sync + 'static {
+    /// The encoded response. It is awaited on the cluster's threads, so the work must happen elsewhere.
+    async fn answer(&self, call: Call) -> Result<Bytes, Status>;
+}
+
+impl From<Call> for RelayRequest {
+    fn from(Call { caller, method, request }: Call) -> Self {
+        Self { method, request, caller: caller.name, role: api_role_number(caller.role) }
+    }
+}
+
+/// The answer of a method, for the member that asked.
+pub(crate) fn packed(answer: Result<Bytes, Status>) -> RelayResponse {
+    match answer {
+        Ok(response) => RelayResponse { response, ..RelayResponse::default() },
+        Err(status) => RelayResponse {
+            code: status.code().into(),
+            response: Bytes::new(),
+            message: status.message().to_owned(),
+            details: Bytes::copy_from_slice(status.details()),
+        },
+    }
+}
+
+/// The reverse of [`packed`].
+pub(crate) fn unpacked(answer: RelayResponse) -> Result<Bytes, Status> {
+    match Code::from(answer.code) {
+        Code::Ok => Ok(answer.response),
+        code => Err(Status::with_details(code, answer.message, answer.details)),
+    }
+}
