@@ -151,7 +151,7 @@ conditions! {
         remedy: "See `sluice drops`, and report the reason with its sample frame.";
     LinkDown = "LINK_DOWN", Error,
         meaning: "A port or an underlay link has no carrier, or its LAG has no member in use.",
-        effect: "The port carries no traffic, and the MACs learned on it were flushed.",
+        effect: "The port or link carries no traffic, and the MACs learned on it were flushed.",
         remedy: "Plug in the cable, bring up the neighbour's port, or set `admin: down` if the port is meant to be down.";
     TrunkSilent = "TRUNK_SILENT", Error,
         meaning: "A trunk has carrier, but trunk probes show that its switch port passes no frames in one direction or in both.",

@@ -44,6 +44,7 @@ fn condition(severity: Severity, reason: &str, object: &str, words: [&str; 3]) -
         effect,
         remedy,
         duration: Some(span(41)),
+        cause: None,
     }
 }
 

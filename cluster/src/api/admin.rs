@@ -1,5 +1,6 @@
 //! The service `GatewayCluster`.
 
+mod member_errors;
 mod overview;
 mod redundancy;
 mod snapshot;

@@ -31,6 +31,8 @@ pub struct Report {
     pub forwarded: Option<u32>,
     /// What it has taken over lately, newest first.
     pub takeovers: Vec<v1::Takeover>,
+    /// Its worst findings; `None` from a witness and from release 0.1.0.
+    pub findings: Option<Vec<v1::Condition>>,
 }
 
 /// A report of another host, and how long ago it came.

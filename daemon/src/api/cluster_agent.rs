@@ -282,6 +282,7 @@ impl Agent {
     fn report(&self, programmed: &watch::Receiver<Revision>) {
         let observed = self.shared.observed.lock();
         let (refused, takeovers) = (observed.refused.clone(), observed.convergence.takeovers());
+        let findings = Some(observed.findings.clone());
         drop(observed);
         // Of the state that is looked at from here on.
         let applied = self.cluster.status().applied_index;
@@ -296,6 +297,7 @@ impl Agent {
             applied,
             forwarded: Some(forwarded),
             takeovers,
+            findings,
             // The cluster knows the rest itself.
             ..Report::default()
         });

@@ -66,6 +66,7 @@ impl Housekeeping {
 
     fn log_conditions(&self, now: Duration) {
         let conditions = status::conditions(&self.shared, now);
+        self.shared.observed.lock().findings = status::summary(&conditions);
         let changes = self.shared.observed.lock().since.update(now, &conditions);
         for condition in changes.appeared {
             let (reason, object) = (condition.reason.word(), condition.object);

@@ -22,12 +22,24 @@ pub struct Condition {
     pub age: Option<Duration>,
     /// What to do, if that is known more precisely than for the reason in general.
     pub remedy: Option<String>,
+    /// The condition that explains this one, and has no cause itself.
+    pub cause: Option<Cause>,
+}
+
+/// A condition, as another one refers to it.
+#[derive(Clone, Debug, PartialEq, Eq, Hash)]
+pub struct Cause {
+    /// Its reason.
+    pub reason: Reason,
+    /// Its object.
+    pub object: String,
 }
 
 impl Condition {
     /// The condition `reason` of `object`.
     pub fn new(reason: Reason, object: impl Into<String>, message: impl Into<String>) -> Self {
-        Self { reason, object: object.into(), message: message.into(), age: None, remedy: None }
+        let (object, message) = (object.into(), message.into());
+        Self { reason, object, message, age: None, remedy: None, cause: None }
     }
 }
 

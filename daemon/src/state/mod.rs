@@ -118,6 +118,8 @@ pub struct Observed {
     pub window: Window<Reading>,
     /// Since when conditions have been seen.
     pub since: Since,
+    /// The worst findings, for the other members.
+    pub findings: Vec<proto::v1::Condition>,
 }
 
 /// The cluster as this host saw it last.

@@ -2,10 +2,19 @@
 
 use bridge_model::lacp::Mode;
 use bridge_model::topology::{Kind, ObjectRef};
+use bridge_model::types::Name;
 use protocols::lacp::{GroupView, Hold, MemberView, WhyNot};
 
 use crate::state::conditions::{Condition, Reason};
 use crate::state::{Shared, SiteView};
+
+/// A LAG member that carries no traffic.
+#[derive(Clone, Debug)]
+pub(super) struct LeftOut {
+    pub(super) lag: Name,
+    pub(super) interface: Name,
+    pub(super) why: WhyNot,
+}
 
 /// For each aggregation: its partner or the lack of one, and its members that are in trouble.
 pub(super) fn conditions(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>) {
@@ -25,7 +34,8 @@ pub(super) fn conditions(shared: &Shared, site: &SiteView, list: &mut Vec<Condit
         if let Some(message) = unwanted_lacp(view, site) {
             list.push(Condition::new(Reason::LagHearsLacp, object.clone(), message));
         }
-        let out = left_out(view, site);
+        let out = left_out(name, view, site).into_iter();
+        let out: Vec<_> = out.map(|out| format!("{}: {}", out.interface, out.why)).collect();
         if !out.is_empty() {
             list.push(Condition::new(Reason::LagMemberOut, object, out.join("; ")));
         }
@@ -55,10 +65,17 @@ pub(super) fn is_drained(member: &MemberView) -> bool {
     member.why_not == Some(WhyNot::Held(Hold::Draining))
 }
 
-fn left_out(view: &GroupView, site: &SiteView) -> Vec<String> {
+/// The members that `LAG_MEMBER_OUT` reports, LAG by LAG.
+pub(super) fn all_left_out(shared: &Shared, site: &SiteView) -> Vec<LeftOut> {
+    let seen = shared.protocols.get();
+    seen.lags.iter().flat_map(|(lag, view)| left_out(lag, view, site)).collect()
+}
+
+fn left_out(lag: &Name, view: &GroupView, site: &SiteView) -> Vec<LeftOut> {
     let members = view.members.iter().filter(|member| !is_drained(member)).filter_map(|member| {
-        let name = &site.view.interface(member.interface)?.name;
-        member.why_not.map(|why| format!("{name}: {why}"))
+        let why = member.why_not?;
+        let interface = site.view.interface(member.interface)?.name.clone();
+        Some(LeftOut { lag: lag.clone(), interface, why })
     });
     members.collect()
 }

@@ -1,5 +1,6 @@
 //! Derives the conditions that `sluice status` shows from the shared state.
 
+mod causes;
 pub mod certificates;
 mod cluster;
 mod groups;
@@ -7,6 +8,7 @@ mod lags;
 mod nics;
 mod overlay;
 mod site;
+mod summary;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -18,7 +20,9 @@ use bridge_model::types::Name;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use wire;
 
+use self::causes::Facts;
 use self::site::Detail;
+pub use self::summary::{summary, wire_severity};
 use crate::state::conditions::{Condition, Reason, sort};
 use crate::state::interface::{Absence, Interface, Presence};
 use crate::state::ports::{PortState, PortView};
@@ -69,6 +73,8 @@ fn collect(shared: &Shared, now: Duration, detail: Detail) -> Vec<Condition> {
     list.extend(observed.blocked.iter().chain(&observed.interface_files).cloned());
     list.extend(observed.trunk_probes.iter().cloned());
     overload(&observed, &mut list);
+    let left_out = lags::all_left_out(shared, &site);
+    causes::fold(&mut list, Facts { site: &site, cluster: &observed.cluster, left_out: &left_out });
     drop(observed);
     mac_table(shared, &mut list);
     site::conditions(&shared.lint.of(&site.topology), detail, &mut list);

@@ -39,6 +39,11 @@ fn link_name(site: &SiteView, link: UnderlayId) -> Option<Name> {
     Some(Name::of_underlay(&interface.name, link.vlan))
 }
 
+/// The object of the conditions of a next hop.
+pub(super) fn next_hop_object(site: &SiteView, path: &PathTable) -> Option<String> {
+    Some(format!("underlay/{}/{}", link_name(site, path.link)?, path.next_hop))
+}
+
 /// Underlay links without carrier.
 fn links(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>) {
     let interfaces = shared.interfaces.all();
@@ -50,7 +55,8 @@ fn links(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>) {
         }
         let Some(name) = link_name(site, UnderlayId(at)) else { continue };
         let message = format!("underlay interface {} has no carrier", interface.name);
-        list.push(Condition::new(Reason::LinkDown, name.as_str(), message));
+        let remedy = Some("Plug in the cable, or bring up the switch port.".to_owned());
+        list.push(Condition { remedy, ..Condition::new(Reason::LinkDown, name.as_str(), message) });
     }
 }
 
@@ -113,7 +119,7 @@ fn unresolved(
              path: {cut_off}",
             path.next_hop
         );
-        let object = format!("underlay/{link}/{}", path.next_hop);
+        let Some(object) = next_hop_object(site, path) else { continue };
         list.push(Condition::new(Reason::NeighborUnresolved, object, message));
     }
 }

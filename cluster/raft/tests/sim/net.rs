@@ -220,7 +220,7 @@ impl Transport for End {
             });
         }
         match tokio::time::timeout_at(deadline, told).await {
-            Ok(Ok(Delivered::Answered(answer))) if !self.life.is_over() => Ok(answer),
+            Ok(Ok(Delivered::Answered(answer))) if !self.life.is_over() => Ok(*answer),
             Ok(Ok(Delivered::NobodyListens)) => unreachable("nobody listens there"),
             _ => {
                 tokio::time::sleep_until(deadline).await;
@@ -238,7 +238,7 @@ struct Delivery {
 }
 
 enum Delivered {
-    Answered(PeerResponse),
+    Answered(Box<PeerResponse>),
     NobodyListens,
     /// Whoever had it is dead.
     Nothing,
@@ -261,6 +261,6 @@ impl Delivery {
         let octets = answer.encode_to_vec();
         world.trace.octets(&octets);
         world.answers(self.callee, &asked, &answer);
-        Delivered::Answered(PeerResponse::decode(&*octets).unwrap())
+        Delivered::Answered(Box::new(PeerResponse::decode(&*octets).unwrap()))
     }
 }

@@ -1,8 +1,9 @@
-//! `GetCluster`: who is there, who leads, and whether a write can succeed.
+//! `GetCluster`: who is there, who leads, whether a write can succeed, and who reports an error.
 
 use std::collections::BTreeMap;
 
 use bridge_model::assignment::Assignments;
+use bridge_model::catalog::condition::Reason;
 use bridge_model::replicated::{ClusterId, Member, MemberRole, NodeId, Replicated};
 use bridge_model::topology::Failover;
 use bridge_model::types::{Name, Revision};
@@ -12,8 +13,8 @@ use proto::replicated::member_role_number;
 use proto::v1;
 use proto::v1::cluster::Health;
 
-use super::super::{Backend, MemberRefusal, wire};
-use super::redundancy;
+use super::super::{Backend, MemberRefusal, health, wire};
+use super::{member_errors, redundancy};
 use crate::host::{Heard, SILENCE, stranded};
 
 /// Who has so many entries less than the leader is behind.
@@ -133,7 +134,11 @@ impl View<'_> {
         let reachable = is_self || last_heard.is_some_and(|age| age < SILENCE);
         // What a silent member forwarded when it was last heard says nothing of now.
         let forwarded = report.as_ref().and_then(|report| report.forwarded);
+        let findings = report.as_ref().and_then(|report| report.findings.clone());
+        let findings = findings.filter(|_| reachable);
         v1::ClusterMember {
+            health: findings.as_deref().map(health).unwrap_or_default().into(),
+            findings: findings.unwrap_or_default(),
             name: member.name.to_string(),
             id: member.id.to_string(),
             role: member_role_number(member.role),
@@ -216,6 +221,35 @@ impl View<'_> {
         for member in members.iter().filter(behind) {
             notes.push(format!("{} is catching up", member.name));
         }
+        let is_anyone_missing = members.iter().any(|member| !member.reachable);
+        let said = [
+            (Reason::RevisionRefused, true),
+            (Reason::VlansWaiting, !waiting.is_empty()),
+            (Reason::MemberSilent, is_anyone_missing),
+            (Reason::NoLeader, is_stuck),
+            (Reason::LeaseLost, is_stuck),
+        ];
+        let said: Vec<_> =
+            said.into_iter().filter_map(|(reason, is)| is.then_some(reason)).collect();
+        notes.extend(member_errors::notes(members, &said));
+        notes.extend(self.remarks(members));
+        let degraded = !waiting.is_empty()
+            || !expiring.is_empty()
+            || !refusals.is_empty()
+            || is_anyone_missing
+            || members.iter().any(|member| member.health() == v1::status::Health::Failed)
+            || members.iter().any(|member| behind(&member));
+        let health = match (is_stuck, degraded) {
+            (true, _) => Health::Unavailable,
+            (false, true) => Health::Degraded,
+            (false, false) => Health::Ok,
+        };
+        (health, notes)
+    }
+
+    /// The notes that say nothing against the health.
+    fn remarks(&self, members: &[v1::ClusterMember]) -> Vec<String> {
+        let mut notes = Vec::new();
         let drained = members.iter().filter_map(|member| Some((member, member.drain.as_ref()?)));
         notes.extend(drained.map(|(member, drain)| {
             let (name, by) = (&member.name, &drain.by);
@@ -227,17 +261,7 @@ impl View<'_> {
         if let Some(note) = self.left_out(members) {
             notes.push(note);
         }
-        let degraded = !waiting.is_empty()
-            || !expiring.is_empty()
-            || !refusals.is_empty()
-            || members.iter().any(|member| !member.reachable)
-            || members.iter().any(|member| behind(&member));
-        let health = match (is_stuck, degraded) {
-            (true, _) => Health::Unavailable,
-            (false, true) => Health::Degraded,
-            (false, false) => Health::Ok,
-        };
-        (health, notes)
+        notes
     }
 
     /// Two voters are worse than one, so of two gateways only one votes.

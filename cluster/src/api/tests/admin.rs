@@ -51,6 +51,49 @@ async fn the_cluster_says_who_is_there_and_what_is_missing() {
 }
 
 #[tokio::test]
+async fn the_cluster_is_not_ok_while_a_member_reports_an_error() {
+    use v1::condition::Severity;
+    use v1::status::Health::{Degraded, Failed, Unspecified};
+
+    let served = serve().await;
+    served.member.replace(|state| {
+        let names = [(1, "gw-a"), (2, "gw-b")];
+        state.members =
+            Members::new(names.map(|(id, name)| member(id, name, MemberRole::Host)), []);
+    });
+    let report = |severity: Option<Severity>| {
+        let finding = |severity: Severity| v1::Condition {
+            severity: severity.into(),
+            reason: "LINK_DOWN".to_owned(),
+            object: "%up0".to_owned(),
+            message: "no carrier".to_owned(),
+            ..Default::default()
+        };
+        Report { findings: severity.map(|severity| vec![finding(severity)]), ..Report::default() }
+    };
+    let (warning, error) = (Some(Severity::Warning), Some(Severity::Error));
+    for (own, other, age, of_other, note) in [
+        (None, None, 0, Unspecified, None),
+        (warning, warning, 0, Degraded, None),
+        (None, error, 0, Failed, Some("error on gw-b: %up0: no carrier [LINK_DOWN]")),
+        (error, None, 0, Unspecified, Some("error on gw-a: ")),
+        (error, error, 0, Failed, Some("error on gw-a, gw-b: ")),
+        (None, error, 60, Unspecified, Some("gw-b (gw-b:7000) cannot be reached")),
+    ] {
+        *served.member.report.lock() = report(own);
+        let heard = Heard { report: report(other), age: Duration::from_secs(age) };
+        served.member.reports.lock().insert(name("gw-b"), heard);
+
+        let seen = served.cluster.clone().get_cluster(v1::GetClusterRequest {}).await.unwrap();
+
+        let seen = seen.into_inner();
+        assert_eq!(seen.members[1].health(), of_other);
+        assert_eq!(seen.health() == Health::Ok, note.is_none(), "{:?}", seen.notes);
+        assert!(note.is_none_or(|note| seen.notes[0].starts_with(note)), "{:?}", seen.notes);
+    }
+}
+
+#[tokio::test]
 async fn without_a_majority_nobody_is_told_to_remove_a_member() {
     let served = serve().await;
     served.member.replace(|state| {

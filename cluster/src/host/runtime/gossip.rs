@@ -243,6 +243,7 @@ impl From<Report> for cluster::Report {
             lost_trunks: report.failed.1.trunks.iter().map(lost_to_wire).collect(),
             forwarded_vlans: report.forwarded,
             takeovers: report.takeovers,
+            findings: report.findings.map(|worst| cluster::Findings { worst }),
         }
     }
 }
@@ -269,6 +270,7 @@ impl From<cluster::Report> for Report {
             failed: (Generation(report.epoch), failed),
             forwarded: report.forwarded_vlans,
             takeovers: report.takeovers,
+            findings: report.findings.map(|findings| findings.worst),
         }
     }
 }
@@ -294,6 +296,7 @@ mod tests {
             ),
             forwarded: Some(0),
             takeovers: vec![proto::v1::Takeover { from: "gw-b".into(), ..Default::default() }],
+            findings: Some(vec![proto::v1::Condition::default()]),
         };
 
         assert_eq!(Report::from(cluster::Report::from(report.clone())), report);

@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use bridge_model::compile::PeerTable;
+use bridge_model::compile::{Link, PeerTable};
 use cluster::api::health;
 use proto::v1;
 
 use super::{duration, timestamp};
-use crate::state::conditions::{Condition, Severity, Since};
+use crate::state::conditions::{Condition, Since};
 use crate::state::interfaces::Interfaces;
 use crate::state::peers::{self, PeerState};
 use crate::state::ports::PortState;
@@ -17,19 +17,19 @@ use crate::status::{self, STALLED};
 
 /// A condition on the wire.
 pub(crate) fn condition(condition: &Condition, since: &Since, now: Duration) -> v1::Condition {
-    let severity = match condition.reason.severity() {
-        Severity::Info => v1::condition::Severity::Info,
-        Severity::Warning => v1::condition::Severity::Warning,
-        Severity::Error => v1::condition::Severity::Error,
-    };
+    let cause = condition.cause.as_ref().map(|cause| v1::condition::Cause {
+        reason: cause.reason.word().to_owned(),
+        object: cause.object.clone(),
+    });
     v1::Condition {
-        severity: severity.into(),
+        severity: status::wire_severity(condition.reason.severity()).into(),
         reason: condition.reason.word().to_owned(),
         object: condition.object.clone(),
         message: condition.message.clone(),
         effect: condition.reason.effect().to_owned(),
         remedy: condition.remedy.as_deref().unwrap_or(condition.reason.remedy()).to_owned(),
         duration: Some(duration(since.age(now, condition))),
+        cause,
     }
 }
 
@@ -98,6 +98,16 @@ fn peers(shared: &Shared, site: &SiteView) -> Option<v1::PeerCount> {
     })
 }
 
+/// The underlay links that the site gives this host, whether or not it has their interfaces.
+fn underlay_links(site: &SiteView) -> Option<v1::PortCount> {
+    let links = &site.topology.hosts.get(&site.view.host)?.underlay;
+    let interfaces = links.iter().filter_map(|link| site.view.interface_id(&link.interface));
+    let interfaces = interfaces.filter_map(|id| site.view.interface(id));
+    let up = interfaces.filter(|interface| interface.link == Link::Up).count();
+    let count = |count: usize| u32::try_from(count).unwrap_or(u32::MAX);
+    (!links.is_empty()).then(|| v1::PortCount { total: count(links.len()), up: count(up) })
+}
+
 /// The state of this host.
 pub(super) fn status(shared: &Shared) -> v1::Status {
     let now = shared.now();
@@ -141,6 +151,7 @@ pub(super) fn status(shared: &Shared) -> v1::Status {
         notes: shared.host.notes.clone(),
         rates: Some(rates(&observed)),
         peers: peers(shared, &site),
+        underlay_links: underlay_links(&site),
         convergence: observed.convergence.view(),
         pulse_gap_max: observed.cluster.pulse_gap_max.map(duration),
     }

@@ -1,0 +1,286 @@
+//! One cause is one finding: says of each condition which other one explains it.
+//!
+//! No condition is added or removed, so programs see every code. A condition is explained only by
+//! something that it depends on in this site: a tunnel by the links that lead to its peer, not by any
+//! link that happens to be down. Conditions that only inform take no part.
+
+use std::collections::{HashMap, HashSet};
+use std::iter::successors;
+use std::net::IpAddr;
+
+use bridge_model::compile::{Note, PeerTable};
+use bridge_model::topology::{Host, Kind, ObjectRef, UnderlayLink};
+use bridge_model::types::Name;
+use protocols::lacp::{Hold, WhyNot};
+
+use super::lags::LeftOut;
+use super::{HOST, overlay};
+use crate::state::conditions::{Cause, Condition, Reason, Severity};
+use crate::state::ports::PortView;
+use crate::state::{ClusterView, SiteView, peers};
+
+/// What depends on what.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Facts<'a> {
+    pub(super) site: &'a SiteView,
+    pub(super) cluster: &'a ClusterView,
+    /// The LAG members that carry no traffic, LAG by LAG.
+    pub(super) left_out: &'a [LeftOut],
+}
+
+/// Sets the `cause` of each consequence to the condition at the root of its chain.
+pub(super) fn fold(conditions: &mut [Condition], facts: Facts<'_>) {
+    let serious = conditions.iter().filter(|one| one.reason.severity() > Severity::Info);
+    let present: HashSet<_> = serious.map(|one| (one.reason, one.object.as_str())).collect();
+    if present.len() < 2 {
+        return;
+    }
+    let host = facts.site.topology.hosts.get(&facts.site.view.host);
+    let mut blame = Blame { facts, host, present, direct: HashMap::new() };
+    blame.underlay_links();
+    blame.majority();
+    blame.tunnels();
+    blame.lags();
+    blame.ports();
+    blame.vlans();
+    blame.static_macs();
+    let Blame { direct, .. } = blame;
+    for condition in conditions {
+        let own = Cause { reason: condition.reason, object: condition.object.clone() };
+        let chain = successors(direct.get(&own), |cause| direct.get(*cause));
+        // The rules form no circle; a mistake in them must not hang the control thread.
+        condition.cause = chain.take(direct.len()).last().cloned();
+    }
+}
+
+/// The rules. The methods that take `&mut self` assign causes; the others look for a fault.
+struct Blame<'a> {
+    facts: Facts<'a>,
+    host: Option<&'a Host>,
+    present: HashSet<(Reason, &'a str)>,
+    /// For each consequence its direct cause.
+    direct: HashMap<Cause, Cause>,
+}
+
+impl<'a> Blame<'a> {
+    fn find(&self, reason: Reason, object: &str) -> Option<Cause> {
+        let is_present = self.present.contains(&(reason, object));
+        is_present.then(|| Cause { reason, object: object.to_owned() })
+    }
+
+    fn find_any(&self, reasons: &[Reason], object: &str) -> Option<Cause> {
+        reasons.iter().find_map(|reason| self.find(*reason, object))
+    }
+
+    /// `cause`, if there is one, explains the condition `reason` of `object`, if that holds.
+    fn explain(&mut self, reason: Reason, object: &str, cause: Option<Cause>) {
+        if let Some((consequence, cause)) = self.find(reason, object).zip(cause)
+            && consequence != cause
+        {
+            self.direct.entry(consequence).or_insert(cause);
+        }
+    }
+
+    fn links(&self) -> &'a [UnderlayLink] {
+        self.host.map_or(&[], |host| &host.underlay)
+    }
+
+    /// Why an interface is not configured on this host, if that is known.
+    fn undefined(&self, interface: &Name) -> Option<Cause> {
+        let overridden = self.find(Reason::InterfaceOverridden, &format!("interfaces/{interface}"));
+        overridden.or_else(|| self.find(Reason::AddedInterfacesDamaged, HOST))
+    }
+
+    /// The fault of an interface. Where ports and underlay links share a cable, the first link stands
+    /// for it.
+    fn interface(&self, interface: &Name) -> Option<Cause> {
+        let device = [Reason::InterfaceGone, Reason::InterfaceAbsent];
+        let mut links = self.links().iter().filter(|link| link.interface == *interface);
+        self.find_any(&device, &format!("interfaces/{interface}"))
+            .or_else(|| self.find(Reason::UnderlayMissing, &self.waiting_link(interface)))
+            .or_else(|| links.find_map(|link| self.find(Reason::LinkDown, name(link).as_str())))
+    }
+
+    /// The object of an underlay link whose interface is not configured.
+    fn waiting_link(&self, interface: &Name) -> String {
+        format!("hosts/{}/{interface}", self.facts.site.view.host)
+    }
+
+    /// The fault of a port.
+    fn port(&self, port: &PortView) -> Option<Cause> {
+        let own = [Reason::LinkDown, Reason::TrunkSilent, Reason::PortWaiting];
+        let mut interfaces = port.members.iter().chain([&port.interface]);
+        self.find_any(&own, &port.object().to_string())
+            .or_else(|| interfaces.find_map(|interface| self.interface(interface)))
+    }
+
+    fn silent(&self, member: &Name) -> Option<Cause> {
+        self.find(Reason::MemberSilent, &format!("members/{member}"))
+    }
+
+    /// Why nothing leads to a peer: there is no route, or none of its next hops answers.
+    fn way(&self, peer: &PeerTable) -> Option<Cause> {
+        let site = self.facts.site;
+        let hops = peer.paths.iter().map(|path| {
+            self.find(Reason::NeighborUnresolved, &overlay::next_hop_object(site, path)?)
+        });
+        self.find(Reason::TunnelNoRoute, &self.peer_object(peer)).or_else(|| first_if_all(hops))
+    }
+
+    /// The fault of a tunnel.
+    fn tunnel(&self, peer: &PeerTable) -> Option<Cause> {
+        let is_down = self.facts.site.view.peers_down.contains(&peer.name);
+        self.find(Reason::TunnelDown, &self.peer_object(peer))
+            .or_else(|| self.way(peer))
+            .or_else(|| self.silent(&peer.name).filter(|_| is_down))
+    }
+
+    fn peer_object(&self, peer: &PeerTable) -> String {
+        peers::object(&self.facts.site.topology, &peer.name).to_string()
+    }
+
+    /// The fault of a link that would lead to `remote` if it worked.
+    fn link_to(&self, remote: IpAddr) -> Option<Cause> {
+        let routes = self.host?.routes.iter().filter(|route| route.to.contains(&remote));
+        let hops: Vec<&IpAddr> = routes.flat_map(|route| &route.via).chain([&remote]).collect();
+        let leads = |link: &&UnderlayLink| {
+            link.addresses.iter().any(|network| hops.iter().any(|hop| network.contains(*hop)))
+        };
+        self.links().iter().filter(leads).find_map(|link| self.interface(&link.interface))
+    }
+
+    /// Why this host has no underlay link left.
+    fn underlay(&self) -> Option<Cause> {
+        first_if_all(self.links().iter().map(|link| self.interface(&link.interface)))
+    }
+
+    /// Why this host is not with a majority of the cluster.
+    fn minority(&self) -> Option<Cause> {
+        self.find_any(&[Reason::NoLeader, Reason::LeaseLost], HOST)
+    }
+
+    fn underlay_links(&mut self) {
+        for link in self.links() {
+            let (fault, name) = (self.interface(&link.interface), name(link));
+            self.explain(Reason::LinkDown, name.as_str(), fault.clone());
+            self.explain(Reason::DropsCapacity, name.as_str(), fault);
+            let waiting = self.waiting_link(&link.interface);
+            self.explain(Reason::UnderlayMissing, &waiting, self.undefined(&link.interface));
+        }
+    }
+
+    /// A host cannot tell whether the others have failed or it is cut off itself, so silent members go
+    /// under the lost majority, and not the other way round.
+    fn majority(&mut self) {
+        // Members talk through the kernel, which may have its only way out here.
+        let carries_kernel = self.links().iter().any(|link| link.kernel.is_some());
+        let cut_off = self.underlay().filter(|_| carries_kernel);
+        let minority = self.minority();
+        self.explain(Reason::NoLeader, HOST, cut_off.clone());
+        self.explain(Reason::LeaseLost, HOST, self.find(Reason::StoreUnavailable, HOST));
+        self.explain(Reason::LeaseLost, HOST, minority.clone());
+        self.explain(Reason::LeaseLost, HOST, cut_off);
+        for member in &self.facts.cluster.silent {
+            self.explain(Reason::MemberSilent, &format!("members/{member}"), minority.clone());
+        }
+    }
+
+    fn tunnels(&mut self) {
+        let site = self.facts.site;
+        for peer in &site.tables.underlay.peers {
+            let object = self.peer_object(peer);
+            self.explain(Reason::TunnelNoRoute, &object, self.link_to(peer.remote));
+            self.explain(Reason::TunnelDown, &object, self.way(peer));
+            self.explain(
+                Reason::DropsCapacity,
+                Name::of_peer(&peer.name).as_str(),
+                self.tunnel(peer),
+            );
+            let direct =
+                peer.paths.iter().filter(|path| peer.is_host && path.next_hop == peer.remote);
+            for hop in direct.filter_map(|path| overlay::next_hop_object(site, path)) {
+                self.explain(Reason::NeighborUnresolved, &hop, self.silent(&peer.name));
+            }
+        }
+    }
+
+    fn lags(&mut self) {
+        let peers = &self.facts.site.tables.underlay.peers;
+        for members in self.facts.left_out.chunk_by(|a, b| a.lag == b.lag) {
+            let [first, ..] = members else { continue };
+            let cause = first_if_all(members.iter().map(|member| match member.why {
+                WhyNot::LinkDown => self.interface(&member.interface),
+                WhyNot::Held(Hold::Minority) => self.minority(),
+                WhyNot::Held(Hold::UplinkLost) => {
+                    self.underlay().or_else(|| peers.iter().find_map(|peer| self.tunnel(peer)))
+                }
+                _ => None,
+            }));
+            let object = ObjectRef::new(Kind::Lag, &first.lag).to_string();
+            self.explain(Reason::LagMemberOut, &object, cause);
+        }
+    }
+
+    fn ports(&mut self) {
+        for port in &self.facts.site.ports {
+            let cause = if port.members.is_empty() {
+                self.interface(&port.interface)
+            } else {
+                let lag = ObjectRef::new(Kind::Lag, &port.interface);
+                self.find(Reason::LagMemberOut, &lag.to_string())
+            };
+            self.explain(Reason::LinkDown, &port.object().to_string(), cause);
+        }
+        for note in &self.facts.site.notes {
+            let Note::Waiting { port, interface } = note else { continue };
+            let cause = self.interface(interface).or_else(|| self.undefined(interface));
+            self.explain(Reason::PortWaiting, &port.to_string(), cause);
+        }
+    }
+
+    fn vlans(&mut self) {
+        let Facts { site, cluster, .. } = self.facts;
+        for gateway in cluster.waiting.iter().map(|waiting| &waiting.gateway) {
+            let own = || {
+                let trunks = site.ports.iter().filter(|port| port.kind == Kind::Trunk);
+                trunks.filter(|trunk| trunk.bridge == *gateway).find_map(|trunk| self.port(trunk))
+            };
+            let all = cluster.waiting.iter().filter(|waiting| waiting.gateway == *gateway);
+            let cause = first_if_all(all.map(|waiting| {
+                let mut missing = waiting.hosts.iter().chain(&waiting.away);
+                let is_stranded = waiting.stranded.contains(&site.view.host);
+                is_stranded
+                    .then(own)
+                    .flatten()
+                    .or_else(|| missing.find_map(|host| self.silent(host)))
+            }));
+            self.explain(Reason::VlansWaiting, &format!("gatewayBridges/{gateway}"), cause);
+        }
+    }
+
+    fn static_macs(&mut self) {
+        let site = self.facts.site;
+        let (ports, peers) = (&site.ports, &site.tables.underlay.peers);
+        for note in &site.notes {
+            let Note::StaticNotInForce { entry, port } = note else { continue };
+            let local = ports.binary_search_by(|one| one.name.cmp(port)).ok();
+            let remote = peers.binary_search_by(|one| one.name.cmp(port)).ok();
+            let cause = local.and_then(|at| self.port(ports.get(at)?));
+            let cause = cause.or_else(|| self.tunnel(peers.get(remote?)?));
+            self.explain(Reason::NotActive, &entry.to_string(), cause);
+        }
+    }
+}
+
+fn name(link: &UnderlayLink) -> Name {
+    Name::of_underlay(&link.interface, link.vlan)
+}
+
+/// The first of several faults, if none is missing: what has a part left unexplained stays a finding.
+fn first_if_all(mut faults: impl Iterator<Item = Option<Cause>>) -> Option<Cause> {
+    let first = faults.next()??;
+    faults.all(|fault| fault.is_some()).then_some(first)
+}
+
+#[cfg(test)]
+mod tests;
