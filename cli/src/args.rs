@@ -5,6 +5,7 @@ mod cluster;
 mod counters;
 mod fdb;
 mod host;
+mod hosts;
 mod interface;
 mod objects;
 mod offline;
@@ -26,6 +27,7 @@ pub(crate) use self::cluster::{Cluster, ClusterCertificate, ClusterJoin, Cluster
 pub(crate) use self::counters::{Drops, Ports, Tunnels};
 pub(crate) use self::fdb::{Fdb, FdbAdd, FdbDel, FdbFlush, FdbShow};
 pub(crate) use self::host::{Host, HostSetup};
+pub(crate) use self::hosts::Hosts;
 pub(crate) use self::interface::{
     Interface, InterfaceAdd, InterfaceReload, InterfaceRemove, Setting,
 };
@@ -105,7 +107,7 @@ pub(crate) struct Access {
 #[derive(Debug, Subcommand)]
 pub(crate) enum Command {
     /// Show the health of the gateway, worst condition first; exit code 12 if something is wrong
-    Status,
+    Status(Hosts),
     /// List the objects of a kind, or show one
     Get(Get),
     /// Show one object with everything that refers to it
@@ -124,7 +126,7 @@ pub(crate) enum Command {
     /// Show tunnel peers and the paths to them
     Tunnels(Tunnels),
     /// Show the underlay links and their neighbours
-    Underlay,
+    Underlay(Hosts),
     /// Show which frames were dropped, why, and what to do about it
     Drops(Drops),
     /// Explain a drop reason, an error, an exit code, a field or a term; needs no daemon

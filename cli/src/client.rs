@@ -6,22 +6,26 @@ use std::io;
 use std::path::Path;
 use std::time::{Duration, SystemTime};
 
+use bridge_model::text::Quoted;
 use hyper_util::rt::TokioIo;
+use proto::failure::Failure as ApiFailure;
+use proto::limits::HOST_HEADER;
 use proto::v1::gateway_cluster_client::GatewayClusterClient;
 use proto::v1::gateway_config_client::GatewayConfigClient;
 use proto::v1::gateway_credentials_client::GatewayCredentialsClient;
 use proto::v1::gateway_interfaces_client::GatewayInterfacesClient;
 use proto::v1::gateway_state_client::GatewayStateClient;
 use proto::v1::gateway_suppression_client::GatewaySuppressionClient;
+use proto::v1::{ErrorReason, GetClusterRequest, MemberRole};
 use time::OffsetDateTime;
 use tokio::net::UnixStream;
-use tonic::metadata::{Ascii, MetadataValue};
+use tonic::metadata::{Ascii, MetadataMap, MetadataValue};
 use tonic::service::Interceptor;
 use tonic::service::interceptor::InterceptedService;
 use tonic::transport::{
     Certificate, Channel, ClientTlsConfig, Endpoint, Error as TransportError, Identity, Uri,
 };
-use tonic::{Request, Response, Status};
+use tonic::{Code, Request, Response, Status};
 use x509_parser::pem::parse_x509_pem;
 
 use crate::args::Access;
@@ -36,16 +40,20 @@ const MESSAGE_OCTETS_MAX: usize = 64 << 20;
 /// How TLS begins to say that it does not believe the other side's certificate.
 const DISTRUST: &str = "invalid peer certificate";
 
-/// Shows a token with every request, if there is one.
+/// Sends with every request the token, and the member that is to answer, if there are any.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct Credentials {
     bearer: Option<MetadataValue<Ascii>>,
+    host: Option<MetadataValue<Ascii>>,
 }
 
 impl Interceptor for Credentials {
     fn call(&mut self, mut request: Request<()>) -> Result<Request<()>, Status> {
         if let Some(bearer) = &self.bearer {
             request.metadata_mut().insert("authorization", bearer.clone());
+        }
+        if let Some(host) = &self.host {
+            request.metadata_mut().insert(HOST_HEADER, host.clone());
         }
         Ok(request)
     }
@@ -58,6 +66,9 @@ pub(crate) type Connection = InterceptedService<Channel, Credentials>;
 #[derive(Clone, Debug)]
 pub(crate) struct Client {
     channel: Connection,
+    /// What `channel` is made of.
+    transport: Channel,
+    credentials: Credentials,
     /// Where it listens, as given.
     pub(crate) endpoint: String,
     limit: Duration,
@@ -82,9 +93,7 @@ impl Client {
                 }
                 Ok(Err(failure)) => return Err(failure),
                 Ok(Ok(Ok(channel))) => {
-                    let credentials = tls.credentials(endpoint);
-                    let channel = InterceptedService::new(channel, credentials);
-                    return Ok(Self { channel, endpoint: endpoint.to_owned(), limit });
+                    return Ok(Self::new(channel, tls.credentials(endpoint), endpoint, limit));
                 }
                 Ok(Ok(Err(error))) => error,
             };
@@ -110,6 +119,40 @@ impl Client {
             return Err(Failure::Endpoint { endpoint: endpoints.to_owned(), reason });
         }
         Err(Failure::NoDaemon { tried })
+    }
+
+    fn new(transport: Channel, credentials: Credentials, endpoint: &str, limit: Duration) -> Self {
+        let channel = InterceptedService::new(transport.clone(), credentials.clone());
+        Self { channel, transport, credentials, endpoint: endpoint.to_owned(), limit }
+    }
+
+    /// A client on the same connection, whose calls the member `host` answers. Only methods that read
+    /// the state of a host can be called with it.
+    pub(crate) fn on(&self, host: &str) -> Result<Self, Failure> {
+        let named = host
+            .parse()
+            .map_err(|_| Failure::Usage(format!("{} is no host name", Quoted(host))))?;
+        let credentials = Credentials { host: Some(named), ..self.credentials.clone() };
+        let endpoint = format!("{host} through {}", self.endpoint);
+        Ok(Self::new(self.transport.clone(), credentials, &endpoint, self.limit))
+    }
+
+    /// The members that forward, in the order of their names.
+    pub(crate) async fn hosts(&self) -> Result<Vec<String>, Failure> {
+        let mut service = self.cluster();
+        let cluster =
+            self.call("list the hosts", service.get_cluster(GetClusterRequest {})).await?;
+        let members = cluster.members.into_iter();
+        let hosts = members.filter(|member| member.role() != MemberRole::Witness);
+        let hosts: Vec<String> = hosts.map(|member| member.name).collect();
+        if hosts.is_empty() {
+            let message = format!(
+                "{} knows no member that forwards\n  see `sluice cluster status`",
+                cluster.member
+            );
+            return Err(Failure::NotFound { message });
+        }
+        Ok(hosts)
     }
 
     /// The configuration part of the API.
@@ -151,11 +194,29 @@ impl Client {
         task: &str,
         answer: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Failure> {
-        match tokio::time::timeout(self.limit, answer).await {
-            Ok(Ok(response)) => Ok(response.into_inner()),
-            Ok(Err(status)) => Err(Failure::Api { task: task.to_owned(), status: status.into() }),
-            Err(_) => Err(self.late(task)),
-        }
+        let answer = tokio::time::timeout(self.limit, answer).await.map_err(|_| self.late(task))?;
+        let status = match answer {
+            Ok(response) if self.is_of_host(response.metadata()) => {
+                return Ok(response.into_inner());
+            }
+            Err(status)
+                if status.code() != Code::NotFound || self.is_of_host(status.metadata()) =>
+            {
+                status
+            }
+            // Release 0.1.0 has answered for itself.
+            Ok(_) | Err(_) => {
+                let message = "the daemon at this endpoint runs release 0.1.0, which cannot ask \
+                               other hosts: upgrade it, or connect to the host itself";
+                ApiFailure::new(ErrorReason::UpgradeRequired, message).into()
+            }
+        };
+        Err(Failure::Api { task: task.to_owned(), status: status.into() })
+    }
+
+    /// Whether an answer is from the host that was asked.
+    fn is_of_host(&self, answer: &MetadataMap) -> bool {
+        self.credentials.host.as_ref().is_none_or(|host| answer.get(HOST_HEADER) == Some(host))
     }
 
     /// `--timeout`.
@@ -228,7 +289,7 @@ impl Tls {
     /// A token is for a daemon whose certificate was checked, and for no one else.
     fn credentials(&self, endpoint: &str) -> Credentials {
         let is_secret = endpoint.starts_with("https:");
-        Credentials { bearer: self.bearer.clone().filter(|_| is_secret) }
+        Credentials { bearer: self.bearer.clone().filter(|_| is_secret), host: None }
     }
 }
 

@@ -47,7 +47,7 @@ exit_codes! {
         "Read the state again, look at `sluice diff`, and retry.";
     Invalid = 5, "invalid", "A document or a value is invalid, whatever the current state is.",
         "Correct what the message points at.";
-    Unavailable = 6, "unavailable", "No daemon answers at the endpoint, or it is starting or stopping.",
+    Unavailable = 6, "unavailable", "No daemon answers at the endpoint, it is starting or stopping, or a host that `--host` or `--all-hosts` asks for does not answer.",
         "Start the daemon, or name another endpoint; a script may retry.";
     Timeout = 7, "timeout", "No answer came within `--timeout`, or not every worker runs the change yet.",
         "Check with `sluice status`: a change may or may not have been made.";

@@ -135,6 +135,16 @@ pub(crate) enum Failure {
         /// What it said.
         status: Box<Status>,
     },
+    /// The result lacks some hosts.
+    #[error("no answer from {} of {asked} hosts\n  {}", .reasons.len(), .reasons.join("\n  "))]
+    Unanswered {
+        /// A line for each of them.
+        reasons: Vec<String>,
+        /// How many were asked.
+        asked: usize,
+        /// The exit code of the first one's failure.
+        exit: Exit,
+    },
     /// A file cannot be read.
     #[error("cannot read {}: {source}{}", .path.display(), read_remedy(.source))]
     Read {
@@ -277,6 +287,7 @@ impl Failure {
                 exit => exit,
             },
             Self::Api { status, .. } => of_status(status),
+            Self::Unanswered { exit, .. } => *exit,
             Self::Read { source, .. } => match source.kind() {
                 io::ErrorKind::NotFound => Exit::NotFound,
                 io::ErrorKind::PermissionDenied => Exit::Denied,
@@ -291,6 +302,15 @@ impl Failure {
                 .find(|exit| Some(i32::from(exit.code())) == *code && *exit != Exit::Ok)
                 .unwrap_or(Exit::Error),
         }
+    }
+
+    /// What happened, in one line and without advice.
+    pub(crate) fn brief(&self) -> String {
+        let text = match self {
+            Self::Api { status, .. } if self.reason().is_some() => status.message().to_owned(),
+            other => other.to_string(),
+        };
+        text.lines().next().unwrap_or_default().to_owned()
     }
 
     /// The API's own reason, if the daemon gave one.

@@ -2,7 +2,7 @@
 
 use clap::Args;
 
-use super::drop_reason;
+use super::{Hosts, drop_reason};
 
 /// Arguments of `ports`.
 #[derive(Debug, Args)]
@@ -18,6 +18,9 @@ pub(crate) struct Ports {
     /// Show the LLDP neighbours of the trunks instead
     #[arg(long, conflicts_with_all = ["vlans", "port"])]
     pub(crate) neighbors: bool,
+    /// Which hosts.
+    #[command(flatten)]
+    pub(crate) hosts: Hosts,
 }
 
 /// Arguments of `tunnels`.
@@ -25,6 +28,9 @@ pub(crate) struct Ports {
 pub(crate) struct Tunnels {
     /// Only this host or tunnel
     pub(crate) peer: Option<String>,
+    /// Which hosts.
+    #[command(flatten)]
+    pub(crate) hosts: Hosts,
 }
 
 /// Arguments of `drops`.
@@ -42,4 +48,7 @@ pub(crate) struct Drops {
     /// Show only the frame accounting of each worker; exit code 12 if the difference is not 0
     #[arg(long, conflicts_with_all = ["reason", "port", "all"])]
     pub(crate) accounting: bool,
+    /// Which hosts.
+    #[command(flatten)]
+    pub(crate) hosts: Hosts,
 }

@@ -6,7 +6,7 @@ use bridge_model::types::{MacAddr, VlanId};
 use clap::builder::BoolishValueParser;
 use clap::{ArgGroup, Args, Subcommand};
 
-use super::{RequestId, vid};
+use super::{Hosts, RequestId, vid};
 
 /// Subcommands of `fdb`.
 #[derive(Debug, Subcommand)]
@@ -42,6 +42,9 @@ pub(crate) struct FdbShow {
     /// Only learned entries
     #[arg(long)]
     pub(crate) learned: bool,
+    /// Which hosts.
+    #[command(flatten)]
+    pub(crate) hosts: Hosts,
 }
 
 /// A static entry.

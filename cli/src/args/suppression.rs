@@ -5,6 +5,8 @@ use std::net::IpAddr;
 use bridge_model::types::MacAddr;
 use clap::{ArgGroup, Args, Subcommand};
 
+use super::Hosts;
+
 /// Subcommands of `suppression`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Suppression {
@@ -26,6 +28,9 @@ pub(crate) struct SuppressionShow {
     /// Only the addresses of this MAC
     #[arg(long)]
     pub(crate) mac: Option<MacAddr>,
+    /// Which hosts.
+    #[command(flatten)]
+    pub(crate) hosts: Hosts,
 }
 
 /// What to forget.

@@ -9,8 +9,8 @@ use proto::v1::{ListPortsRequest, Port, Resource};
 use serde::Serialize;
 use serde_json::Value;
 
+use super::findings::condition_text;
 use super::get;
-use super::status::condition_text;
 use crate::args::Describe;
 use crate::client::Client;
 use crate::exit::Exit;

@@ -6,11 +6,12 @@ use std::io::Write;
 use proto::v1::{Accounting, AccountingLine, Drop, GetAccountingRequest, ListDropsRequest};
 use serde::Serialize;
 
+use super::hosts::{self, Body, View};
 use crate::args::Drops;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Colour, Format, Output, Report, Table, Tone, grouped, rate};
+use crate::output::{Colour, Format, Output, Table, Tone, grouped, rate};
 
 /// What `drops` shows.
 #[derive(Debug, Serialize)]
@@ -26,30 +27,35 @@ pub(super) async fn run<W: Write>(
     given: Drops,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let mut state = client.state();
+    let (wide, colour) = (out.format == Format::Wide, out.colour);
     if given.accounting {
-        let accounting = client
-            .call("read the accounting", state.get_accounting(GetAccountingRequest {}))
-            .await?;
-        let names = vec!["accounting".to_owned()];
-        let text = accounting_text(&accounting, out.colour);
-        out.report(&Report { value: &accounting, names, text })?;
-        return Ok(if is_balanced(&accounting) { Exit::Ok } else { Exit::Problems });
+        let read = async |host: &Client| {
+            let value = read_accounting(host).await?;
+            let body = Body::Text(accounting_text(&value, colour));
+            let exit = if is_balanced(&value) { Exit::Ok } else { Exit::Problems };
+            Ok(View { value, names: vec!["accounting".to_owned()], body, exit })
+        };
+        return hosts::show(client, &given.hosts, out, read).await;
     }
     let request = ListDropsRequest {
         reason: given.reason.unwrap_or_default(),
         port: given.port.unwrap_or_default(),
         with_zero: given.all,
     };
-    let drops = client.call("read the drops", state.list_drops(request)).await?.drops;
-    let accounting =
-        client.call("read the accounting", state.get_accounting(GetAccountingRequest {})).await?;
-    let answer = Answer { drops, accounting };
-    let mut names: Vec<String> = answer.drops.iter().map(|drop| drop.reason.clone()).collect();
-    names.dedup();
-    let text = text(&answer, out.format == Format::Wide, out.colour);
-    out.report(&Report { value: &answer, names, text })?;
-    Ok(Exit::Ok)
+    let read = async |host: &Client| {
+        let drops =
+            host.call("read the drops", host.state().list_drops(request.clone())).await?.drops;
+        let value = Answer { drops, accounting: read_accounting(host).await? };
+        let mut names: Vec<String> = value.drops.iter().map(|drop| drop.reason.clone()).collect();
+        names.dedup();
+        let body = Body::Text(text(&value, wide, colour));
+        Ok(View { value, names, body, exit: Exit::Ok })
+    };
+    hosts::show(client, &given.hosts, out, read).await
+}
+
+async fn read_accounting(client: &Client) -> Result<Accounting, Failure> {
+    client.call("read the accounting", client.state().get_accounting(GetAccountingRequest {})).await
 }
 
 fn is_balanced(accounting: &Accounting) -> bool {

@@ -10,6 +10,7 @@ use proto::v1::{
     StaticMac,
 };
 
+use super::hosts::{self, Body, View};
 use super::request;
 use crate::args::{Fdb, FdbAdd, FdbDel, FdbFlush, FdbShow};
 use crate::client::Client;
@@ -54,6 +55,15 @@ async fn show<W: Write>(
         page_size: 0,
         page_token: String::new(),
     };
+    let wide = out.format == Format::Wide;
+    hosts::show(client, &given.hosts, out, async |host| read(host, &filter, wide).await).await
+}
+
+async fn read(
+    client: &Client,
+    filter: &ListMacsRequest,
+    wide: bool,
+) -> Result<View<ListMacsResponse>, Failure> {
     let mut state = client.state();
     let mut all = ListMacsResponse::default();
     loop {
@@ -69,12 +79,8 @@ async fn show<W: Write>(
         }
     }
     let names = all.macs.iter().map(|entry| entry.mac.clone()).collect();
-    out.report(&Report {
-        text: table(&all.macs, out.format == Format::Wide).text(),
-        names,
-        value: &all,
-    })?;
-    Ok(Exit::Ok)
+    let body = Body::Table(table(&all.macs, wide));
+    Ok(View { value: all, names, body, exit: Exit::Ok })
 }
 
 fn table(macs: &[Mac], wide: bool) -> Table {

@@ -9,10 +9,12 @@ mod drill;
 mod drops;
 mod explain;
 mod fdb;
+mod findings;
 mod get;
 mod history;
 mod host;
 mod host_setup;
+mod hosts;
 mod interface;
 mod offline;
 mod ports;
@@ -68,7 +70,7 @@ async fn talk<W: Write>(
     }
     let client = Client::connect(&global.access, global.timeout).await?;
     match command {
-        Command::Status => status::run(&client, out).await,
+        Command::Status(given) => status::run(&client, &given, out).await,
         Command::Get(given) => get::run(&client, given, out).await,
         Command::Describe(given) => describe::run(&client, given, out).await,
         Command::Fdb(given) => fdb::run(&client, given, out).await,
@@ -76,7 +78,7 @@ async fn talk<W: Write>(
         Command::Interface(given) => interface::run(&client, given, out).await,
         Command::Ports(given) => ports::run(&client, given, out).await,
         Command::Tunnels(given) => tunnels::run(&client, given, out).await,
-        Command::Underlay => underlay::run(&client, out).await,
+        Command::Underlay(given) => underlay::run(&client, &given, out).await,
         Command::Drops(given) => drops::run(&client, given, out).await,
         Command::Apply(given) => apply::apply(&client, &given, out).await,
         Command::Set(given) => set::run(&client, &given, out).await,

@@ -2,19 +2,19 @@
 
 use std::io::Write;
 
+use bridge_model::text::Quoted;
 use proto::v1::port::{Role, State};
 use proto::v1::{
-    Counters, Interface, ListInterfacesRequest, ListNeighborsRequest, ListPortsRequest, Neighbor,
-    Port,
+    Counters, Interface, ListInterfacesRequest, ListInterfacesResponse, ListNeighborsRequest,
+    ListNeighborsResponse, ListPortsRequest, ListPortsResponse, Neighbor, Port,
 };
 
-use crate::args::Ports;
+use super::hosts::{self, Body, View};
+use crate::args::{Hosts, Ports};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{
-    Colour, Format, Output, Report, Table, Tone, rate, span, vid_ranges, word, yes,
-};
+use crate::output::{Format, Output, Table, rate, span, vid_ranges, word, yes};
 
 /// Shows ports, interfaces or neighbours.
 pub(super) async fn run<W: Write>(
@@ -22,45 +22,68 @@ pub(super) async fn run<W: Write>(
     given: Ports,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let wide = out.format == Format::Wide;
-    let mut state = client.state();
+    let format = out.format;
     if given.interfaces {
-        let request = ListInterfacesRequest { with_driver_counters: !out.format.is_text() };
-        let answer = client.call("list the interfaces", state.list_interfaces(request)).await?;
-        let names = answer.interfaces.iter().map(|interface| interface.name.clone()).collect();
-        let text = interfaces(&answer.interfaces, wide).text();
-        out.report(&Report { value: &answer, names, text })?;
+        hosts::show(client, &given.hosts, out, async |host| read_interfaces(host, format).await)
+            .await
     } else if given.neighbors {
-        let request = ListNeighborsRequest {};
-        let answer = client.call("list the neighbours", state.list_neighbors(request)).await?;
-        let names = answer.neighbors.iter().map(|neighbor| neighbor.system_name.clone()).collect();
-        let text = neighbors(&answer.neighbors, wide).text();
-        out.report(&Report { value: &answer, names, text })?;
+        hosts::show(client, &given.hosts, out, async |host| read_neighbors(host, format).await)
+            .await
     } else {
-        let only = given.port.clone().unwrap_or_default();
-        let request =
-            ListPortsRequest { port: only.clone(), with_vlans: given.vlans, ..Default::default() };
-        let answer = client.call("list the ports", state.list_ports(request)).await?;
-        if answer.ports.is_empty() && !only.is_empty() {
-            return Err(Failure::NotFound {
-                message: format!("this host has no port {only:?}\n  see `sluice ports` for a list"),
-            });
-        }
-        let names = answer.ports.iter().map(|port| port.name.clone()).collect();
-        let table = if given.vlans { vlans(&answer.ports) } else { ports(&answer.ports, wide) };
-        let text = tinted(&table.text(), out.colour);
-        out.report(&Report { value: &answer, names, text })?;
+        hosts::show(client, &given.hosts, out, async |host| read_ports(host, &given, format).await)
+            .await
     }
-    Ok(Exit::Ok)
 }
 
-/// Lines of ports that do not forward stand out.
-fn tinted(text: &str, colour: Colour) -> String {
-    let broken = [" link-down ", " waiting "];
-    text.lines().fold(String::new(), |all, line| {
-        let is_broken = broken.iter().any(|state| line.contains(state));
-        all + &if is_broken { colour.paint(Tone::Bad, line) } else { line.to_owned() } + "\n"
-    })
+async fn read_interfaces(
+    client: &Client,
+    format: Format,
+) -> Result<View<ListInterfacesResponse>, Failure> {
+    let request = ListInterfacesRequest { with_driver_counters: !format.is_text() };
+    let value = client.call("list the interfaces", client.state().list_interfaces(request)).await?;
+    let names = value.interfaces.iter().map(|interface| interface.name.clone()).collect();
+    let body = Body::Table(interfaces(&value.interfaces, format == Format::Wide));
+    Ok(View { value, names, body, exit: Exit::Ok })
+}
+
+async fn read_neighbors(
+    client: &Client,
+    format: Format,
+) -> Result<View<ListNeighborsResponse>, Failure> {
+    let request = ListNeighborsRequest {};
+    let value = client.call("list the neighbours", client.state().list_neighbors(request)).await?;
+    let names = value.neighbors.iter().map(|neighbor| neighbor.system_name.clone()).collect();
+    let body = Body::Table(neighbors(&value.neighbors, format == Format::Wide));
+    Ok(View { value, names, body, exit: Exit::Ok })
+}
+
+async fn read_ports(
+    client: &Client,
+    given: &Ports,
+    format: Format,
+) -> Result<View<ListPortsResponse>, Failure> {
+    let only = given.port.clone().unwrap_or_default();
+    let request =
+        ListPortsRequest { port: only.clone(), with_vlans: given.vlans, ..Default::default() };
+    let value = client.call("list the ports", client.state().list_ports(request)).await?;
+    if value.ports.is_empty() && !only.is_empty() {
+        let only = Quoted(&only);
+        let message = match &given.hosts {
+            Hosts { host: Some(host), .. } => {
+                format!("{host} has no port {only}\n  see `sluice ports --host {host}` for a list")
+            }
+            Hosts { all_hosts: true, .. } => format!("there is no port {only}"),
+            Hosts { .. } => {
+                format!("this host has no port {only}\n  see `sluice ports` for a list")
+            }
+        };
+        return Err(Failure::NotFound { message });
+    }
+    let names = value.ports.iter().map(|port| port.name.clone()).collect();
+    let table =
+        if given.vlans { vlans(&value.ports) } else { ports(&value.ports, format == Format::Wide) };
+    let body = Body::Table(table.marking(&["link-down", "waiting"]));
+    Ok(View { value, names, body, exit: Exit::Ok })
 }
 
 /// A port by its own name; its role is in a column of its own.

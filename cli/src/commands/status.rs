@@ -6,35 +6,110 @@ use std::io::Write;
 use bridge_model::text::Escaped;
 use proto::v1::condition::Severity;
 use proto::v1::status::Health;
-use proto::v1::{Condition, Convergence, GetStatusRequest, Status, Worker};
+use proto::v1::{Convergence, GetStatusRequest, PortCount, Status, Worker};
 
+use super::findings::{Finding, findings};
+use super::hosts::{self, Answer, Body, NO_ANSWER, View};
+use crate::args::Hosts;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{
-    Colour, Format, OUTCOME, Output, Report, Table, Tone, gap, grouped, indented, moment, outage,
-    outcome, rate, span, vid_ranges, word,
+    Colour, Format, OUTCOME, Output, Table, Tone, gap, grouped, moment, outage, outcome, rate,
+    span, vid_ranges, word,
 };
 
-/// Shows the state of the host; what is wrong decides the exit code.
-pub(super) async fn run<W: Write>(client: &Client, out: &mut Output<W>) -> Result<Exit, Failure> {
-    let mut state = client.state();
-    let status = client.call("read the status", state.get_status(GetStatusRequest {})).await?;
-    let text = text(&status, out.colour, out.format == Format::Wide);
-    out.report(&Report { value: &status, names: vec![format!("hosts/{}", status.host)], text })?;
-    Ok(match status.health() {
-        Health::Ok => Exit::Ok,
-        Health::Degraded | Health::Failed | Health::Unspecified => Exit::Problems,
-    })
+/// Shows the state of hosts; what is wrong decides the exit code.
+pub(super) async fn run<W: Write>(
+    client: &Client,
+    given: &Hosts,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let (wide, colour) = (out.format == Format::Wide, out.colour);
+    let read = async |host: &Client| {
+        let value =
+            host.call("read the status", host.state().get_status(GetStatusRequest {})).await?;
+        let names = vec![format!("hosts/{}", value.host)];
+        let body = Body::Text(text(&value, colour, wide));
+        let exit = if value.health() == Health::Ok { Exit::Ok } else { Exit::Problems };
+        Ok(View { value, names, body, exit })
+    };
+    if !given.all_hosts {
+        return hosts::show(client, given, out, read).await;
+    }
+    let answers = hosts::each(client, read).await?;
+    hosts::report_all(&answers, site_text(&answers, colour, wide), out)
 }
 
-fn text(status: &Status, colour: Colour, wide: bool) -> String {
-    let (word, tone) = match status.health() {
+fn health(status: &Status) -> (&'static str, Tone) {
+    match status.health() {
         Health::Ok => ("OK", Tone::Good),
         Health::Degraded => ("DEGRADED", Tone::Warning),
         Health::Failed => ("FAILED", Tone::Bad),
         Health::Unspecified => ("UNKNOWN", Tone::Bad),
-    };
+    }
+}
+
+/// A row for each host, then the findings of those that have any. Only `wide` shows what merely informs.
+fn site_text(answers: &[Answer<View<Status>>], colour: Colour, wide: bool) -> String {
+    let headings = [
+        "HOST",
+        "HEALTH",
+        "REVISION",
+        "PORTS UP",
+        "UNDERLAY UP",
+        "PEERS UP",
+        "MACS",
+        "RX",
+        "TX",
+        "DROPS",
+        "UP",
+        "VERSION",
+    ];
+    let mut table = Table::new(&headings).right(&[2, 6, 7, 8, 9]).marking(&["FAILED", NO_ANSWER]);
+    let mut sections = String::new();
+    for Answer { host, result } in answers {
+        let Ok(View { value: status, .. }) = result else {
+            table.row([host.clone(), NO_ANSWER.to_owned()]);
+            continue;
+        };
+        let rates = status.rates.unwrap_or_default();
+        table.row([
+            host.clone(),
+            health(status).0.to_owned(),
+            status.applied_revision.to_string(),
+            status.ports.map(up_of).unwrap_or_default(),
+            status.underlay_links.map(up_of).unwrap_or_default(),
+            status
+                .peers
+                .map(|peers| format!("{} of {}", peers.up, peers.total))
+                .unwrap_or_default(),
+            grouped(status.mac_table.unwrap_or_default().entries),
+            rate(rates.received),
+            rate(rates.sent),
+            rate(rates.dropped),
+            span(status.uptime.as_ref()),
+            status.version.clone(),
+        ]);
+        let mut found = findings(&status.conditions);
+        found.retain(|finding| wide || finding.severity > Severity::Info);
+        if !found.is_empty() {
+            _ = write!(sections, "\n== {host} ==\n{}", findings_text(&found, colour, wide));
+        }
+    }
+    table.painted(colour) + &sections
+}
+
+fn up_of(count: PortCount) -> String {
+    format!("{} of {}", count.up, count.total)
+}
+
+fn findings_text(findings: &[Finding<'_>], colour: Colour, wide: bool) -> String {
+    findings.iter().map(|one| if wide { one.wide_text(colour) } else { one.text(colour) }).collect()
+}
+
+fn text(status: &Status, colour: Colour, wide: bool) -> String {
+    let (word, tone) = health(status);
     let applied = if status.revision == status.applied_revision {
         "programmed".to_owned()
     } else {
@@ -48,9 +123,7 @@ fn text(status: &Status, colour: Colour, wide: bool) -> String {
         span(status.uptime.as_ref()),
         status.version,
     );
-    for condition in &status.conditions {
-        text.push_str(&condition_text(condition, colour));
-    }
+    text.push_str(&findings_text(&findings(&status.conditions), colour, wide));
     for note in &status.notes {
         _ = writeln!(text, "  note: {}", Escaped(note));
     }
@@ -67,44 +140,20 @@ fn text(status: &Status, colour: Colour, wide: bool) -> String {
     text
 }
 
-/// One condition: what, then its effect and what to do, each in a line.
-pub(super) fn condition_text(condition: &Condition, colour: Colour) -> String {
-    let (mark, tone) = match condition.severity() {
-        Severity::Error => ("!!", Tone::Bad),
-        Severity::Warning => ("! ", Tone::Warning),
-        Severity::Info | Severity::Unspecified => ("- ", Tone::Good),
-    };
-    let since = match condition.duration.as_ref() {
-        Some(duration) => format!("   for {}", span(Some(duration))),
-        None => String::new(),
-    };
-    let mut text = format!(
-        "  {} {}: {}{since}   [{}]\n",
-        colour.paint(tone, mark),
-        Escaped(&condition.object),
-        indented(&condition.message, 7),
-        condition.reason
-    );
-    for (label, words) in [("effect", &condition.effect), ("do", &condition.remedy)] {
-        if !words.is_empty() {
-            _ = writeln!(text, "       {label:<6}  {words}");
-        }
-    }
-    text
-}
-
 fn summary(status: &Status) -> Table {
     let mut headings = vec!["PORTS UP", "BRIDGES HERE", "VLAN LINKS", "MACS", "RX", "TX", "DROPS"];
+    // Underlay links are no ports, so "PORTS UP" alone would look well.
+    let underlay = status.underlay_links.filter(|links| links.up < links.total);
+    headings.extend(underlay.map(|_| "UNDERLAY UP"));
     if status.peers.is_some() {
         headings.extend(["PEERS UP", "BRIDGE MTU"]);
     }
     headings.extend(status.pulse_gap_max.map(|_| "HEARTBEAT GAP MAX"));
     let mut table = Table::new(&headings);
-    let ports = status.ports.unwrap_or_default();
     let macs = status.mac_table.unwrap_or_default();
     let rates = status.rates.unwrap_or_default();
     let mut cells = vec![
-        format!("{} of {}", ports.up, ports.total),
+        up_of(status.ports.unwrap_or_default()),
         status.bridge_count.to_string(),
         status.vlan_link_count.to_string(),
         format!("{} of {}", grouped(macs.entries), grouped(macs.capacity)),
@@ -112,6 +161,7 @@ fn summary(status: &Status) -> Table {
         rate(rates.sent),
         rate(rates.dropped),
     ];
+    cells.extend(underlay.map(up_of));
     if let Some(peers) = status.peers {
         cells.push(format!("{} of {}", peers.up, peers.total));
         cells.push(match peers.effective_mtu_min {

@@ -7,6 +7,7 @@ use proto::v1::{
     SuppressionEntry,
 };
 
+use super::hosts::{self, Body, View};
 use crate::args::{Suppression, SuppressionFlush, SuppressionShow};
 use crate::client::Client;
 use crate::exit::Exit;
@@ -42,6 +43,13 @@ async fn show<W: Write>(
         page_size: i32::MAX,
         page_token: String::new(),
     };
+    hosts::show(client, &given.hosts, out, async |host| read(host, &filter).await).await
+}
+
+async fn read(
+    client: &Client,
+    filter: &ListSuppressionEntriesRequest,
+) -> Result<View<ListSuppressionEntriesResponse>, Failure> {
     let mut service = client.suppression();
     let mut all = ListSuppressionEntriesResponse::default();
     loop {
@@ -57,8 +65,8 @@ async fn show<W: Write>(
         }
     }
     let names = all.entries.iter().map(|entry| entry.address.clone()).collect();
-    out.report(&Report { text: table(&all.entries).text(), names, value: &all })?;
-    Ok(Exit::Ok)
+    let body = Body::Table(table(&all.entries));
+    Ok(View { value: all, names, body, exit: Exit::Ok })
 }
 
 fn table(entries: &[SuppressionEntry]) -> Table {

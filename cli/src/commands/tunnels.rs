@@ -6,11 +6,12 @@ use proto::v1::peer::{Role, State};
 use proto::v1::tunnel_zone::Kind;
 use proto::v1::{Bfd, Counters, ListTunnelsRequest, ListTunnelsResponse, Peer};
 
+use super::hosts::{self, Body, View};
 use crate::args::Tunnels;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Colour, Format, Output, Report, Table, Tone, rate, span, word};
+use crate::output::{Format, Output, Table, rate, span, word};
 
 /// The server ends a page earlier if it would exceed 4 MiB.
 const PAGE_SIZE: i32 = 10_000;
@@ -23,11 +24,20 @@ pub(super) async fn run<W: Write>(
 ) -> Result<Exit, Failure> {
     let wide = out.format == Format::Wide;
     let peer = given.peer.unwrap_or_default();
+    hosts::show(client, &given.hosts, out, async |host| read(host, &peer, wide).await).await
+}
+
+async fn read(
+    client: &Client,
+    peer: &str,
+    wide: bool,
+) -> Result<View<ListTunnelsResponse>, Failure> {
     let mut state = client.state();
     let mut answer = ListTunnelsResponse::default();
     loop {
         let page_token = std::mem::take(&mut answer.next_page_token);
-        let request = ListTunnelsRequest { peer: peer.clone(), page_size: PAGE_SIZE, page_token };
+        let request =
+            ListTunnelsRequest { peer: peer.to_owned(), page_size: PAGE_SIZE, page_token };
         let page = client.call("list the tunnels", state.list_tunnels(request)).await?;
         answer.peers.extend(page.peers);
         (answer.revision, answer.next_page_token) = (page.revision, page.next_page_token);
@@ -36,18 +46,8 @@ pub(super) async fn run<W: Write>(
         }
     }
     let names = answer.peers.iter().map(|peer| peer.name.clone()).collect();
-    let text = tinted(&table(&answer.peers, wide).text(), out.colour);
-    out.report(&Report { value: &answer, names, text })?;
-    Ok(Exit::Ok)
-}
-
-/// Lines of peers that get no frames stand out.
-fn tinted(text: &str, colour: Colour) -> String {
-    let broken = [" down ", " unresolved ", " no-route "];
-    text.lines().fold(String::new(), |all, line| {
-        let is_broken = broken.iter().any(|state| line.contains(state));
-        all + &if is_broken { colour.paint(Tone::Bad, line) } else { line.to_owned() } + "\n"
-    })
+    let table = table(&answer.peers, wide).marking(&["down", "unresolved", "no-route"]);
+    Ok(View { value: answer, names, body: Body::Table(table), exit: Exit::Ok })
 }
 
 fn table(peers: &[Peer], wide: bool) -> Table {

@@ -8,21 +8,28 @@ use proto::v1::{
     Counters, ListUnderlayRequest, ListUnderlayResponse, ProtocolThread, UnderlayLink,
 };
 
+use super::hosts::{self, Body, View};
+use crate::args::Hosts;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Colour, Format, Output, Report, Table, Tone, grouped, rate, span, word};
+use crate::output::{Colour, Format, Output, Table, grouped, rate, span, word};
 
 /// Shows links, neighbours, and with `-o wide` how the protocols fare.
-pub(super) async fn run<W: Write>(client: &Client, out: &mut Output<W>) -> Result<Exit, Failure> {
-    let wide = out.format == Format::Wide;
-    let mut state = client.state();
-    let answer =
-        client.call("read the underlay", state.list_underlay(ListUnderlayRequest {})).await?;
-    let names = answer.links.iter().map(|link| link.name.clone()).collect();
-    let text = text(&answer, out.colour, wide);
-    out.report(&Report { value: &answer, names, text })?;
-    Ok(Exit::Ok)
+pub(super) async fn run<W: Write>(
+    client: &Client,
+    given: &Hosts,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let (wide, colour) = (out.format == Format::Wide, out.colour);
+    let read = async |host: &Client| {
+        let request = ListUnderlayRequest {};
+        let value = host.call("read the underlay", host.state().list_underlay(request)).await?;
+        let names = value.links.iter().map(|link| link.name.clone()).collect();
+        let body = Body::Text(text(&value, colour, wide));
+        Ok(View { value, names, body, exit: Exit::Ok })
+    };
+    hosts::show(client, given, out, read).await
 }
 
 fn text(answer: &ListUnderlayResponse, colour: Colour, wide: bool) -> String {
@@ -31,7 +38,7 @@ fn text(answer: &ListUnderlayResponse, colour: Colour, wide: bool) -> String {
         _ = writeln!(text, "VTEP   {}\n", answer.vtep.join(", "));
     }
     text.push_str(&links(&answer.links, wide).text());
-    let neighbors = tinted(&neighbors(&answer.links).text(), colour);
+    let neighbors = neighbors(&answer.links).marking(&["failed"]).painted(colour);
     text.push('\n');
     text.push_str(&neighbors);
     if wide && let Some(did) = &answer.protocols {
@@ -39,14 +46,6 @@ fn text(answer: &ListUnderlayResponse, colour: Colour, wide: bool) -> String {
         text.push_str(&protocols(did).text());
     }
     text
-}
-
-/// Neighbours that do not answer stand out.
-fn tinted(text: &str, colour: Colour) -> String {
-    text.lines().fold(String::new(), |all, line| {
-        let is_broken = line.contains(" failed ");
-        all + &if is_broken { colour.paint(Tone::Bad, line) } else { line.to_owned() } + "\n"
-    })
 }
 
 fn links(links: &[UnderlayLink], wide: bool) -> Table {

@@ -4,37 +4,36 @@ use bridge_model::text::Escaped;
 use comfy_table::presets::NOTHING;
 use comfy_table::{Cell, CellAlignment, ContentArrangement};
 
+use super::{Colour, Tone};
+
 /// What an empty cell shows, so that columns stay countable.
 const EMPTY: &str = "-";
 
 /// A table under construction.
 #[derive(Debug)]
 pub(crate) struct Table {
-    inner: comfy_table::Table,
-    columns: usize,
+    headings: Vec<String>,
+    right: Vec<usize>,
+    marked: Vec<&'static str>,
+    rows: Vec<Vec<String>>,
 }
 
 impl Table {
     /// A table with these headings.
     pub(crate) fn new(headings: &[&str]) -> Self {
-        let mut inner = comfy_table::Table::new();
-        inner
-            .load_style(NOTHING)
-            .set_content_arrangement(ContentArrangement::Disabled)
-            .set_header(headings.iter().map(Cell::new));
-        for column in inner.column_iter_mut() {
-            column.set_padding((0, 3));
-        }
-        Self { inner, columns: headings.len() }
+        let headings = headings.iter().map(|heading| (*heading).to_owned()).collect();
+        Self { headings, right: Vec::new(), marked: Vec::new(), rows: Vec::new() }
     }
 
     /// Aligns the columns of these headings to the right: for numbers.
     pub(crate) fn right(mut self, columns: &[usize]) -> Self {
-        for index in columns {
-            if let Some(column) = self.inner.column_mut(*index) {
-                column.set_cell_alignment(CellAlignment::Right);
-            }
-        }
+        self.right.extend(columns);
+        self
+    }
+
+    /// Lets [`Table::painted`] mark the rows that have one of these cells.
+    pub(crate) fn marking(mut self, cells: &[&'static str]) -> Self {
+        self.marked.extend(cells);
         self
     }
 
@@ -44,13 +43,53 @@ impl Table {
         I: IntoIterator<Item = String>,
     {
         let mut cells: Vec<String> = cells.into_iter().map(|cell| shown(&cell)).collect();
-        cells.resize(self.columns, EMPTY.to_owned());
-        self.inner.add_row(cells);
+        cells.resize(self.headings.len(), EMPTY.to_owned());
+        self.rows.push(cells);
+    }
+
+    /// A table without rows that has the column `first`, and then the columns of this one.
+    pub(crate) fn empty_behind(&self, first: &str) -> Self {
+        Self {
+            headings: [&[first.to_owned()][..], &self.headings].concat(),
+            right: self.right.iter().map(|column| column + 1).collect(),
+            marked: self.marked.clone(),
+            rows: Vec::new(),
+        }
+    }
+
+    /// Adds the rows of `other`, each behind the cell `first`.
+    pub(crate) fn append(&mut self, first: &str, other: &Self) {
+        let first = [shown(first)];
+        self.rows.extend(other.rows.iter().map(|row| [&first[..], row].concat()));
     }
 
     /// The table as text with a final newline and without blanks at the ends of lines.
     pub(crate) fn text(&self) -> String {
-        self.inner.lines().fold(String::new(), |text, line| text + line.trim_end() + "\n")
+        self.painted(Colour::Off)
+    }
+
+    /// The same, with the marked rows in the colour of what is broken.
+    pub(crate) fn painted(&self, colour: Colour) -> String {
+        let mut table = comfy_table::Table::new();
+        table
+            .load_style(NOTHING)
+            .set_content_arrangement(ContentArrangement::Disabled)
+            .set_header(self.headings.iter().map(Cell::new));
+        for row in &self.rows {
+            table.add_row(row.iter().map(Cell::new));
+        }
+        for (index, column) in table.column_iter_mut().enumerate() {
+            column.set_padding((0, 3));
+            if self.right.contains(&index) {
+                column.set_cell_alignment(CellAlignment::Right);
+            }
+        }
+        let is_marked = |row: &Vec<String>| row.iter().any(|cell| self.marked.contains(&&**cell));
+        let marks = [false].into_iter().chain(self.rows.iter().map(is_marked));
+        table.lines().zip(marks).fold(String::new(), |text, (line, is_marked)| {
+            let line = line.trim_end();
+            text + &if is_marked { colour.paint(Tone::Bad, line) } else { line.to_owned() } + "\n"
+        })
     }
 }
 

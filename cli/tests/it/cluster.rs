@@ -204,3 +204,14 @@ fn who_removes_a_gateway_is_told_of_its_trunks() {
     assert!(outcome.stdout.contains(told), "{}", outcome.stdout);
     assert!(!daemon.run(&["cluster", "remove", "gw-b", "--yes"]).stdout.contains("trunks/"));
 }
+
+#[test]
+fn a_daemon_that_ignores_the_host_is_not_taken_for_that_host() {
+    let daemon = Daemon::start(Mood::Sound);
+    for command in [&["status"][..], &["ports"], &["drops"], &["fdb", "show"]] {
+        let outcome = daemon.run(&[command, &["--host", "hosts/gw-b"]].concat());
+
+        assert_eq!((outcome.code, outcome.stdout.as_str()), (4, ""), "{command:?}");
+        assert!(outcome.stderr.contains("cannot ask other hosts"), "{}", outcome.stderr);
+    }
+}

@@ -1,0 +1,192 @@
+//! `--host` and `--all-hosts`: one command's view of this host, of another one, or of all.
+
+use std::fmt::Write as _;
+use std::io::Write;
+
+use futures_util::StreamExt as _;
+use serde::Serialize;
+
+use crate::args::Hosts;
+use crate::client::Client;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::{Colour, Output, Report, Table, Tone};
+
+/// How many hosts are asked at once: half of what a daemon relays at once.
+const AT_ONCE: usize = 16;
+
+/// What stands in the place of a host's result.
+pub(super) const NO_ANSWER: &str = "no answer";
+
+/// What a command has read of one host.
+#[derive(Debug)]
+pub(super) struct View<T> {
+    /// What JSON and YAML show.
+    pub(super) value: T,
+    /// What `-o name` shows.
+    pub(super) names: Vec<String>,
+    /// What people read.
+    pub(super) body: Body,
+    /// How the command ends for this host.
+    pub(super) exit: Exit,
+}
+
+/// The text of a [`View`].
+#[derive(Debug)]
+pub(super) enum Body {
+    /// The tables of all hosts become one, with the host in the first column.
+    Table(Table),
+    /// Each host gets a section.
+    Text(String),
+}
+
+impl Body {
+    fn text(&self, colour: Colour) -> String {
+        match self {
+            Self::Table(table) => table.painted(colour),
+            Self::Text(text) => text.clone(),
+        }
+    }
+}
+
+/// What became of the question to one host.
+#[derive(Debug)]
+pub(super) struct Answer<T> {
+    /// Its name.
+    pub(super) host: String,
+    /// What it said, or why it did not.
+    pub(super) result: Result<T, Failure>,
+}
+
+/// Reads every host that forwards, several at a time; in the order of their names.
+pub(super) async fn each<T>(
+    client: &Client,
+    read: impl AsyncFn(&Client) -> Result<T, Failure>,
+) -> Result<Vec<Answer<T>>, Failure> {
+    let read = &read;
+    let asked = client.hosts().await?.into_iter().map(|host| async move {
+        let result = match client.on(&host) {
+            Ok(client) => read(&client).await,
+            Err(failure) => Err(failure),
+        };
+        Answer { host, result }
+    });
+    let mut answers: Vec<_> =
+        futures_util::stream::iter(asked).buffer_unordered(AT_ONCE).collect().await;
+    answers.sort_by(|a, b| a.host.cmp(&b.host));
+    Ok(answers)
+}
+
+/// Shows what `read` gives for the hosts that the command line names.
+pub(super) async fn show<T: Serialize, W: Write>(
+    client: &Client,
+    hosts: &Hosts,
+    out: &mut Output<W>,
+    read: impl AsyncFn(&Client) -> Result<View<T>, Failure>,
+) -> Result<Exit, Failure> {
+    if hosts.all_hosts {
+        let answers = concerned(each(client, read).await?)?;
+        let text = together(&answers, out.colour);
+        return report_all(&answers, text, out);
+    }
+    let view = match &hosts.host {
+        Some(host) => read(&client.on(host)?).await?,
+        None => read(client).await?,
+    };
+    let text = view.body.text(out.colour);
+    out.report(&Report { value: &view.value, names: view.names, text })?;
+    Ok(view.exit)
+}
+
+/// Leaves out the hosts that lack the port or bridge of a filter. That is an error only if all lack it.
+fn concerned<T>(answers: Vec<Answer<T>>) -> Result<Vec<Answer<T>>, Failure> {
+    let (lacking, concerned): (Vec<_>, Vec<_>) = answers.into_iter().partition(|answer| {
+        answer.result.as_ref().is_err_and(|failure| failure.exit() == Exit::NotFound)
+    });
+    match lacking.into_iter().find_map(|answer| answer.result.err()) {
+        Some(failure) if concerned.is_empty() => Err(Failure::NotFound {
+            message: format!("not found on any host: {}", failure.brief()),
+        }),
+        _ => Ok(concerned),
+    }
+}
+
+/// One table for all hosts if they have tables, else a section for each.
+fn together<T>(answers: &[Answer<View<T>>], colour: Colour) -> String {
+    let bodies =
+        || answers.iter().map(|one| (&one.host, one.result.as_ref().ok().map(|view| &view.body)));
+    if let Some(Body::Table(first)) = bodies().find_map(|(_, body)| body) {
+        let mut all = first.empty_behind("HOST");
+        for (host, body) in bodies() {
+            match body {
+                Some(Body::Table(table)) => all.append(host, table),
+                Some(Body::Text(_)) | None => all.row([host.clone(), NO_ANSWER.to_owned()]),
+            }
+        }
+        return all.marking(&[NO_ANSWER]).painted(colour);
+    }
+    let mut text = String::new();
+    for (host, body) in bodies() {
+        let gap = if text.is_empty() { "" } else { "\n" };
+        let missing = || colour.paint(Tone::Bad, NO_ANSWER) + "\n";
+        let body = body.map_or_else(missing, |body| body.text(colour));
+        _ = write!(text, "{gap}== {host} ==\n{body}");
+    }
+    text
+}
+
+/// What JSON and YAML show for all hosts.
+#[derive(Debug, Serialize)]
+struct All<'a, T> {
+    hosts: Vec<Entry<'a, T>>,
+}
+
+#[derive(Debug, Serialize)]
+struct Entry<'a, T> {
+    host: &'a str,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    result: Option<&'a T>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    error: Option<Unanswered>,
+}
+
+#[derive(Debug, Serialize)]
+struct Unanswered {
+    /// The API's reason; empty if the error is not the daemon's.
+    reason: &'static str,
+    message: String,
+}
+
+impl From<&Failure> for Unanswered {
+    fn from(failure: &Failure) -> Self {
+        let reason = failure.reason().map_or("", proto::v1::ErrorReason::word);
+        Self { reason, message: failure.brief() }
+    }
+}
+
+/// Writes the result of all hosts. A host without an answer decides the exit code, because the result is
+/// incomplete.
+pub(super) fn report_all<T: Serialize, W: Write>(
+    answers: &[Answer<View<T>>],
+    text: String,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let entries = answers.iter().map(|Answer { host, result }| Entry {
+        host,
+        result: result.as_ref().ok().map(|view| &view.value),
+        error: result.as_ref().err().map(Unanswered::from),
+    });
+    let views = || answers.iter().filter_map(|answer| answer.result.as_ref().ok());
+    let names = views().flat_map(|view| view.names.iter().cloned()).collect();
+    out.report(&Report { value: &All { hosts: entries.collect() }, names, text })?;
+    let failed = || answers.iter().filter_map(|one| Some((&one.host, one.result.as_ref().err()?)));
+    if let Some((_, first)) = failed().next() {
+        let reasons = failed().map(|(host, failure)| format!("{host}: {}", failure.brief()));
+        let (asked, exit) = (answers.len(), first.exit());
+        return Err(Failure::Unanswered { reasons: reasons.collect(), asked, exit });
+    }
+    Ok(views().map(|view| view.exit).find(|exit| *exit != Exit::Ok).unwrap_or(Exit::Ok))
+}
+
+#[cfg(test)]
+mod tests;
