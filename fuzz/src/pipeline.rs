@@ -7,6 +7,7 @@ use bridge_model::types::{Epoch, InterfaceId};
 use fwd::counters::{CounterLayout, CounterSlots, counters};
 use fwd::heap::{HeapFrame, HeapIo};
 use fwd::mac::{Isa, Seed};
+use fwd::trace::{Step, Trace, Verdict, what_if};
 use fwd::{FrameBurst, Image, Learner, LearnerOptions, Worker, WorkerParts, publication};
 use rtrb::RingBuffer;
 
@@ -18,7 +19,7 @@ const TICKS_PER_SECOND: u64 = 1_000_000_000;
 const STEP: Duration = Duration::from_millis(50);
 
 /// Frames in records of (interface, frame), one burst each: whatever arrives, every frame ends in
-/// exactly one way, and nothing panics.
+/// exactly one way, nothing leaves that its trace does not foretell, and nothing panics.
 pub fn pipeline(input: &[u8]) {
     let mut slots = CounterSlots::new(LAYOUT);
     let options = LearnerOptions {
@@ -59,6 +60,7 @@ pub fn pipeline(input: &[u8]) {
         burst.push(HeapFrame::new(frame));
         let interface = InterfaceId(u16::from(interface) % 6);
         let ticks = u64::try_from(now.as_nanos()).unwrap_or(u64::MAX);
+        let trace = what_if(&image, interface, &[frame], ticks);
         worker.burst(&mut io, interface, &mut burst, ticks);
         worker.expire_fragments(ticks);
         worker.flush(&mut io, ticks);
@@ -67,8 +69,19 @@ pub fn pipeline(input: &[u8]) {
         let accounting = shared.snapshot().accounting();
         assert_eq!(accounting.difference(), 0, "{accounting:?}");
         assert_eq!(accounting.received, u64::from(turn));
-        drop(io.take());
+        assert!(io.take().iter().all(|(_, sent)| foretells(&trace, sent)), "{trace:?}");
     }
+}
+
+/// Anything may come of a fragment, because a trace does not know those before it.
+fn foretells(trace: &Trace, sent: &[u8]) -> bool {
+    let copies = match &trace.verdict {
+        Verdict::Send(copies) => copies.as_slice(),
+        Verdict::Answered(copy) => std::slice::from_ref(copy),
+        Verdict::Punt(_) | Verdict::Drop(_) => &[],
+    };
+    let mut frames = copies.iter().flat_map(|copy| copy.frames.iter().flatten());
+    trace.steps.contains(&Step::Fragment) || frames.any(|frame| frame == sent)
 }
 
 fn resolve(learner: &Learner, underlay: &bridge_model::compile::UnderlayTable) {

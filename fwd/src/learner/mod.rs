@@ -246,7 +246,12 @@ impl Learner {
         refused
     }
 
-    /// The image that was installed last: what numbers in changes mean.
+    /// The image that was installed last.
+    pub fn image(&self) -> Option<Arc<Image>> {
+        self.image.clone()
+    }
+
+    /// The generation of that image: what numbers in changes mean.
     pub fn epoch(&self) -> Option<Epoch> {
         self.image.as_ref().map(|image| image.epoch())
     }

@@ -64,7 +64,7 @@ pub(crate) use decap::open;
 pub(crate) use fragment::Cut;
 pub(crate) use lookup::{Destination, Source, destination, judge};
 pub(crate) use parse::is_reserved;
-pub(crate) use reassembly::{begins_packet, tunnel_fragment};
+pub(crate) use reassembly::{begins_packet, reassembled, tunnel_fragment};
 pub(crate) use redirect::redirected;
 pub(crate) use rewrite::{fits, rewrite};
 pub(crate) use suppress::answerable;

@@ -19,8 +19,10 @@ use super::egress::{Egress, Origin};
 use super::fragment::PACKETS_PER_SECOND;
 use super::protocol::Budget;
 use super::underlay::{Received, receive};
+use crate::counters::PortSlot;
 use crate::events::{self, DropSample};
 use crate::frame::Frame;
+use crate::heap::HeapFrame;
 use crate::image::{Image, LinkImage};
 
 /// Packets take these places in turn, so an incomplete one is given up when so many others have begun.
@@ -174,6 +176,43 @@ pub(crate) fn tunnel_fragment<'f>(
 /// later fragment may be part of one of its packets.
 pub(crate) const fn begins_packet(link: &LinkImage, fragment: &Fragment<'_>) -> bool {
     fragment.part.start == 0 || link.kernel.is_none()
+}
+
+/// For a trace: the packet that a worker makes of these frames alone; `None` while a part of it is missing.
+pub(crate) fn reassembled(
+    image: &Image,
+    frames: &[&[u8]],
+    pop: usize,
+) -> Result<Option<HeapFrame>, DropReason> {
+    const REFUSED: DropReason = DropReason::TunnelFragment;
+    let mut table = Reassembly::new(1);
+    for (index, frame) in frames.iter().enumerate() {
+        let fragment = tunnel_fragment(image, frame, pop).ok_or(REFUSED)?;
+        if index == 0 {
+            let sample = DropSample {
+                reason: REFUSED,
+                port: PortSlot::UNATTRIBUTED,
+                interface: super::NO_INTERFACE,
+                octets: 0,
+                ticks: 0,
+                head: ArrayVec::new(),
+            };
+            let (key, ecn) = (Key::of(&fragment), fragment.packet.ecn);
+            table.partials[0] =
+                Some(Partial { key, deadline: u64::MAX, ecn, parts: ArrayVec::new(), sample });
+        } else if table.find(&fragment, 0).is_none() {
+            continue;
+        }
+        if let Some(whole) = table.add(0, &fragment)? {
+            let is_ipv4 = fragment.packet.source.is_ipv4();
+            let ip_at = HEADER_LEN + pop;
+            let header = ip_at..ip_at + if is_ipv4 { IPV4_HEADER_LEN } else { IPV6_HEADER_LEN };
+            let mut packet = HeapFrame::new(frame);
+            table.fill(&mut packet, header, 0, whole).ok_or(DropReason::RxTooLong)?;
+            return Ok(Some(packet));
+        }
+    }
+    Ok(None)
 }
 
 impl<F: Frame> Egress<F> {

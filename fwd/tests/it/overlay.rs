@@ -9,6 +9,7 @@ mod outer;
 mod questions;
 mod site;
 mod steady;
+mod traces;
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -17,10 +18,9 @@ use std::time::Duration;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::HostView;
 use bridge_model::suppression::Handling;
-use bridge_model::topology::{StormControl, Topology};
+use bridge_model::topology::Topology;
 use bridge_model::types::{Fid, InterfaceId, MacAddr, Name};
 use fwd::mac::Isa;
-use fwd::trace::{Step, what_if};
 use fwd::{BURST, ProtocolEvent, ProtocolFrame};
 use oracle::{Notice, Oracle, Outcome};
 
@@ -30,7 +30,6 @@ use crate::differential::{
 };
 use crate::generate::{self, INTERFACES, name, station, vid};
 use crate::random::Random;
-use crate::rules::told;
 use inner::ADDRESSES;
 use site::{PEERS, REMOTES, ROUTERS};
 
@@ -431,50 +430,6 @@ fn the_pipeline_does_with_frames_in_and_out_of_tunnels_what_the_oracle_says() {
     assert!(cases() < 20 || met.consumed.contains_key(&PuntReason::NeighborSuppressed));
     let counts = [met.out_of_tunnels, met.into_tunnels, met.neighbors, met.too_big, met.copied];
     assert!(counts.iter().all(|count| *count > 5), "{counts:?}");
-}
-
-#[test]
-fn a_trace_tells_what_the_pipeline_then_does_with_frames_of_tunnels() {
-    let (mut tunnelled, mut answered) = (0, 0);
-    for seed in 0..cases() * 2 {
-        let mut random = Random::new(0x7ace_0b0e ^ seed);
-        let mut pair = Pair::new(&mut random, seed, Isa::detect());
-        // A trace asks no policer.
-        let (mut topology, view) = (pair.bench.topology.clone(), pair.bench.view.clone());
-        for trunk in topology.trunks.values_mut() {
-            trunk.storm_control = StormControl::OFF;
-        }
-        for port in topology.access_ports.values_mut() {
-            port.storm_control = StormControl::OFF;
-        }
-        pair.reconfigure(topology, view);
-        for (index, address) in ADDRESSES.iter().enumerate() {
-            let known = Some((station(index as u64 % 8).get(), index % 2 == 0));
-            for bridge in ["b0", "b1", "b2"] {
-                pair.set_known(bridge, address, known);
-            }
-        }
-        for step in 0..400 {
-            let (interface, mut frame) = pair.frame(&mut random);
-            if step >= 300 {
-                frame = inner::resolution(&mut random);
-            }
-            let trace = what_if(&pair.bench.image, interface, &frame);
-            let mut seen = pair.bench.frame(pair.now, interface, &frame);
-            seen.sent.sort();
-            // A trace does not know the fragments that came before.
-            if !trace.steps.contains(&Step::Fragment) {
-                assert_eq!(seen, told(&trace), "seed {seed}, step {step}: {:?}", trace.steps);
-            }
-            let steps = &trace.steps;
-            tunnelled += steps.iter().filter(|s| matches!(s, Step::Tunnelled { .. })).count();
-            answered += steps.iter().filter(|s| matches!(s, Step::Answered { .. })).count();
-            while pair.bench.punts.pop().is_ok() {}
-            while pair.bench.protocols.pop().is_ok() {}
-            pair.now += Duration::from_millis(1);
-        }
-    }
-    assert!(tunnelled > 200 && answered > 2, "only {tunnelled} and {answered}");
 }
 
 /// Frames in bursts on one interface, which end where a station is learned. How many bursts were delivered

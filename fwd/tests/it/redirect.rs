@@ -8,7 +8,7 @@ use bridge_model::site;
 use bridge_model::types::{InterfaceId, MacAddr};
 use fwd::BURST;
 use fwd::mac::Isa;
-use fwd::trace::{Step, what_if};
+use fwd::trace::{Learning, Step, what_if};
 use oracle::Oracle;
 use wire::tunnel::Mark;
 
@@ -71,7 +71,7 @@ fn redirected(site: &str, isa: Isa) -> Vec<(usize, u8, u64)> {
         for to in STATION..STATION + 6 {
             let sent =
                 marked(&bench, PEERS[peer], (5001, Mark(mark)), &frame(to, STATION + 9, None));
-            let steps = what_if(&bench.image, UP, &sent).steps;
+            let steps = what_if(&bench.image, UP, &[&sent], 0).steps;
             let outcome = oracle.frame(NOW, UP, &sent);
             assert_eq!(bench.frame(NOW, UP, &sent), expected(&outcome), "{peer} {mark} {to:x}");
             assert_eq!(bench.learned(), oracle.learned(), "{peer} {mark} {to:x}");
@@ -79,7 +79,8 @@ fn redirected(site: &str, isa: Isa) -> Vec<(usize, u8, u64)> {
             check_burst(&seen, &vec![sent; BURST], &vec![outcome.clone(); BURST], "a burst");
             let is_redirected = outcome.copies().iter().any(|copy| copy.interface == UP);
             assert_eq!(steps.contains(&Step::Redirected), is_redirected, "{steps:?}");
-            let is_elsewhere = |step: &Step| matches!(step, Step::SourceElsewhere { .. });
+            let is_elsewhere =
+                |step: &Step| matches!(step, Step::Source { learning: Learning::Redirected, .. });
             let is_taken = steps.iter().any(|step| matches!(step, Step::Classified { .. }));
             let was_redirected = is_taken && peer < 2 && Mark(mark) == Mark::REDIRECTED;
             assert_eq!(steps.iter().any(is_elsewhere), was_redirected, "{mark} {steps:?}");

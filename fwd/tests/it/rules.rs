@@ -1,5 +1,5 @@
 //! What the oracle does not know: devices that refuse, buffers that run out, rings that are full,
-//! time that passes, samples, counters, and the trace.
+//! time that passes, samples and counters.
 
 use std::fmt::Write as _;
 use std::time::Duration;
@@ -12,13 +12,11 @@ use bridge_model::types::InterfaceId;
 use fwd::counters::{CounterLayout, Owner, PortSlot, Traffic};
 use fwd::heap::HeapFrame;
 use fwd::mac::{EntryView, Isa, LearnEvent};
-use fwd::trace::{Copy, Step, Trace, Verdict, what_if};
 use fwd::{Frame as _, LEARN_RING};
 use wire::tunnel::Mark;
 
-use crate::bench::{Bench, Seen};
+use crate::bench::Bench;
 use crate::generate::{self, name, vid};
-use crate::random::Random;
 
 const NOW: Duration = Duration::from_secs(1);
 /// Trunks 0 and 1, access ports 2, 3 and 4.
@@ -391,57 +389,6 @@ fn a_number_is_not_handed_out_again_while_reports_wait_that_name_it() {
     let mut turns = (1..8).map(|turn| bench.learner.turn(NOW + Duration::from_secs(2 * turn)));
     assert!(turns.any(|turn| turn.released.is_some()));
     assert_eq!((reports.slots(), bench.learner.statistics().entries), (LEARN_RING, 0));
-}
-
-#[test]
-fn a_trace_tells_what_the_pipeline_then_does_and_changes_nothing() {
-    for seed in 0..8 {
-        let mut random = Random::new(0x7ace ^ seed);
-        let mut topology = generate::topology(&mut random, seed);
-        // A trace asks no policer.
-        for trunk in topology.trunks.values_mut() {
-            trunk.storm_control = bridge_model::topology::StormControl::OFF;
-        }
-        for port in topology.access_ports.values_mut() {
-            port.storm_control = bridge_model::topology::StormControl::OFF;
-        }
-        let view = generate::random_view(&mut random);
-        let mut bench = Bench::new(topology, view, Isa::detect());
-        for step in 0..150 {
-            let interface = InterfaceId(random.below(8) as u16);
-            let frame = generate::frame(&mut random);
-            let before = (step % 50 == 0).then(|| bench.learned());
-            let trace = what_if(&bench.image, interface, &frame);
-            assert!(before.is_none_or(|before| bench.learned() == before));
-            let mut seen = bench.frame(NOW, interface, &frame);
-            seen.sent.sort();
-            let told = told(&trace);
-            assert_eq!(seen, told, "seed {seed}, step {step}: {:?}", trace.steps);
-            assert!(matches!(trace.steps.first(), Some(Step::Arrived { .. })));
-            while bench.punts.pop().is_ok() {}
-        }
-    }
-}
-
-/// What is seen if the trace is right.
-pub(crate) fn told(trace: &Trace) -> Seen {
-    let mut told = Seen::default();
-    let mut tell = |copy: &Copy| match &copy.frame {
-        Ok(bytes) => told.sent.push((copy.interface.unwrap(), bytes.clone())),
-        Err(reason) => told.dropped.push(*reason),
-    };
-    match &trace.verdict {
-        Verdict::Drop(reason) => told.dropped.push(*reason),
-        Verdict::Punt(reason) => told.consumed.push(*reason),
-        Verdict::Send(copies) => copies.iter().for_each(tell),
-        Verdict::Answered(copy) => {
-            tell(copy);
-            told.consumed.push(PuntReason::NeighborSuppressed);
-        }
-    }
-    told.sent.sort();
-    told.dropped.sort_unstable();
-    told
 }
 
 /// Two trunks and three access ports whose names nobody has had before, with room for one station

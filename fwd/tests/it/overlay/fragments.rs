@@ -12,12 +12,12 @@ use wire::fragment::{self, Fragment, Part};
 use wire::{checksum, ethernet, ip};
 
 use super::Pair;
+use super::traces::told;
 use crate::bench::Seen;
 use crate::differential::{check_burst, expected};
 use crate::generate::name;
 use crate::leases::turn;
 use crate::random::Random;
-use crate::rules::told;
 
 const UP: InterfaceId = InterfaceId(0);
 const VM: InterfaceId = InterfaceId(1);
@@ -129,7 +129,7 @@ fn atomic(ends: [&str; 2], len: usize) -> Vec<u8> {
 const V4: [&str; 2] = ["10.0.0.1", "10.0.0.2"];
 
 /// The same of IPv4 without DF.
-fn packet(len: usize) -> Vec<u8> {
+pub(super) fn packet(len: usize) -> Vec<u8> {
     changed(&atomic(V4, len), |header| header[6] = 0)
 }
 
@@ -155,12 +155,15 @@ fn f10_u14_a_packet_without_df_arrives_unchanged_over_every_tunnel_in_any_order(
         let (mut a, mut b) = (site.host("a"), site.host("b"));
         for (len, count) in [(fits, 1), (fits + 1, 2), (1500, 2), (9600, 7)] {
             let frame = packet(len);
-            let traced = told(&what_if(&a.bench.image, VM, &frame));
+            let traced = told(&what_if(&a.bench.image, VM, &[&frame], 0));
             let mut fragments = a.wrap(&frame);
             assert_eq!(fragments.len(), count, "{zone}: {len}");
             let most = if link.is_empty() { 1514 } else { 1518 };
             assert!(fragments.iter().all(|fragment| (60..=most).contains(&fragment.len())));
             for _ in 0..count {
+                let parts: Vec<&[u8]> = fragments.iter().map(Vec::as_slice).collect();
+                let arrives = told(&what_if(&b.bench.image, UP, &parts, 0)).sent;
+                assert_eq!(arrives, [(VM, frame.clone())], "{zone}: {len}");
                 assert_eq!(b.deliver(&fragments), std::slice::from_ref(&frame), "{zone}: {len}");
                 fragments.rotate_left(1);
             }

@@ -13,10 +13,10 @@ use wire::tunnel::Mark;
 
 use super::Pair;
 use super::inner::{self, ADDRESSES};
+use super::traces::told;
 use crate::differential::expected;
 use crate::generate::{self, station};
 use crate::random::Random;
-use crate::rules::told;
 
 const SITE: &str = "
 hosts: [{name: gw}]
@@ -46,7 +46,7 @@ fn s4_pipeline_trace_and_oracle_agree_on_which_questions_are_answered_over_minut
         // No station moves.
         let interface = InterfaceId(2 + u16::from(frame[11] & 1));
 
-        let trace = what_if(&pair.bench.image, interface, &frame);
+        let trace = what_if(&pair.bench.image, interface, &[&frame], 0);
         let outcome = pair.oracle.frame(pair.now, interface, &frame);
         let mut seen = pair.bench.frame(pair.now, interface, &frame);
         seen.sent.sort();
