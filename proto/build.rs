@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use prost::Message;
 
-const FILES: [&str; 14] = [
+const FILES: [&str; 15] = [
     "v1/cluster",
     "v1/config",
     "v1/credentials",
@@ -17,6 +17,7 @@ const FILES: [&str; 14] = [
     "v1/resources",
     "v1/state",
     "v1/suppression",
+    "v1/trace",
     "v1/underlay",
     "cluster/v1/log",
     "cluster/v1/peer",

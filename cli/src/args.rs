@@ -12,6 +12,7 @@ mod offline;
 mod redundancy;
 mod set;
 mod suppression;
+mod trace;
 
 use std::ffi::OsString;
 use std::path::PathBuf;
@@ -36,6 +37,7 @@ pub(crate) use self::offline::{Check, Explain, Page};
 pub(crate) use self::redundancy::{Drain, Drill, Failover, Undrain};
 pub(crate) use self::set::Set;
 pub(crate) use self::suppression::{Suppression, SuppressionFlush, SuppressionShow};
+pub(crate) use self::trace::{Captured, FrameFields, Protocol, Trace};
 
 use crate::client::DEFAULT_ENDPOINT;
 use crate::output::Format;
@@ -129,6 +131,8 @@ pub(crate) enum Command {
     Underlay(Hosts),
     /// Show which frames were dropped, why, and what to do about it
     Drops(Drops),
+    /// Show where a frame would go and why, without sending it; exit code 11 if it would be dropped
+    Trace(Box<Trace>),
     /// Explain a drop reason, an error, an exit code, a field or a term; needs no daemon
     Explain(Explain),
     /// Check a site file (offline) or this host, before anything is changed

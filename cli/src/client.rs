@@ -16,6 +16,7 @@ use proto::v1::gateway_credentials_client::GatewayCredentialsClient;
 use proto::v1::gateway_interfaces_client::GatewayInterfacesClient;
 use proto::v1::gateway_state_client::GatewayStateClient;
 use proto::v1::gateway_suppression_client::GatewaySuppressionClient;
+use proto::v1::gateway_trace_client::GatewayTraceClient;
 use proto::v1::{ErrorReason, GetClusterRequest, MemberRole};
 use time::OffsetDateTime;
 use tokio::net::UnixStream;
@@ -186,6 +187,11 @@ impl Client {
     /// The part of the API for ARP and ND suppression.
     pub(crate) fn suppression(&self) -> GatewaySuppressionClient<Connection> {
         GatewaySuppressionClient::new(self.channel.clone())
+    }
+
+    /// The part of the API that traces frames.
+    pub(crate) fn trace(&self) -> GatewayTraceClient<Connection> {
+        GatewayTraceClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_OCTETS_MAX)
     }
 
     /// Waits for an answer, no longer than `--timeout`. `task` says in the error what was tried.

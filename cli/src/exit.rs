@@ -55,8 +55,8 @@ exit_codes! {
         "Run the command as root, or as a member of the group that owns the socket (`control.group` in the node file).";
     Differences = 10, "differences", "`diff` found differences.",
         "Review them, then `sluice apply`.";
-    TraceDropped = 11, "trace_dropped", "A traced frame was dropped. Reserved for `trace`: no command of this release returns it.",
-        "Read the verdict.";
+    TraceDropped = 11, "trace_dropped", "`trace` found that the frame would be dropped.",
+        "Read the lines WHY and FIX.";
     Problems = 12, "problems", "`status`, `check`, `host setup`, `drops --accounting` or a `cluster` command found problems, or a `drill` found nothing to take over, duplicates or too long a gap. The result is complete.",
         "Follow the remedy in each line.";
 }

@@ -181,6 +181,9 @@ pub(crate) enum Failure {
     /// The site document has mistakes; the text shows each with its place.
     #[error("{0}")]
     Site(String),
+    /// A capture file does not give the frame that was asked for.
+    #[error("{0}")]
+    CaptureFile(String),
     /// Something named on the command line does not exist.
     #[error("{message}")]
     NotFound {
@@ -293,7 +296,7 @@ impl Failure {
                 io::ErrorKind::PermissionDenied => Exit::Denied,
                 _ => Exit::Error,
             },
-            Self::NotText { .. } | Self::Site(_) => Exit::Invalid,
+            Self::NotText { .. } | Self::CaptureFile(_) | Self::Site(_) => Exit::Invalid,
             Self::NotFound { .. } => Exit::NotFound,
             // The daemon ends with the codes of the same list.
             Self::DaemonRefused { code, .. } | Self::HostSetup { code } => Exit::ALL

@@ -57,6 +57,10 @@ fn assert_storable(wanted: &[Definition]) {
 }
 
 fn values(text: &str) {
+    if let Ok(bytes) = text::parse_hex(text) {
+        let printed: Vec<String> = bytes.iter().map(|byte| format!("{byte:02x}")).collect();
+        assert_eq!(text::parse_hex(&printed.join(" ")), Ok(bytes));
+    }
     if let Ok(cpus) = text.parse::<CpuSet>() {
         assert_eq!(cpus.to_string().parse(), Ok(cpus));
     }

@@ -5,6 +5,7 @@
 mod decode;
 mod duration;
 mod excerpt;
+mod hex;
 mod spelling;
 
 use std::fmt;
@@ -12,6 +13,7 @@ use std::fmt;
 pub use decode::{NotText, decode};
 pub use duration::{BareNumber, InvalidDuration, parse_duration};
 pub use excerpt::Excerpt;
+pub use hex::{InvalidHex, parse_hex};
 pub use spelling::{Decimal, is_keyword, parse_bool, parse_number};
 
 /// The most characters of one value that a message repeats. Every valid name fits.

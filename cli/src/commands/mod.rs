@@ -23,6 +23,7 @@ mod request;
 mod set;
 mod status;
 mod suppression;
+mod trace;
 mod tunnels;
 mod underlay;
 mod version;
@@ -80,6 +81,7 @@ async fn talk<W: Write>(
         Command::Tunnels(given) => tunnels::run(&client, given, out).await,
         Command::Underlay(given) => underlay::run(&client, &given, out).await,
         Command::Drops(given) => drops::run(&client, given, out).await,
+        Command::Trace(given) => trace::run(&client, &given, out).await,
         Command::Apply(given) => apply::apply(&client, &given, out).await,
         Command::Set(given) => set::run(&client, &given, out).await,
         Command::Diff(given) => apply::diff(&client, &given, out).await,

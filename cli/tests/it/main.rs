@@ -21,3 +21,4 @@ mod requests;
 mod server;
 mod sluice;
 mod suppression;
+mod trace;

@@ -10,6 +10,7 @@ use proto::v1::gateway_config_server::{GatewayConfig, GatewayConfigServer};
 use proto::v1::gateway_interfaces_server::GatewayInterfacesServer;
 use proto::v1::gateway_state_server::{GatewayState, GatewayStateServer};
 use proto::v1::gateway_suppression_server::GatewaySuppressionServer;
+use proto::v1::gateway_trace_server::GatewayTraceServer;
 use proto::v1::*;
 use tempfile::TempDir;
 use tokio::net::UnixListener;
@@ -70,6 +71,7 @@ impl Daemon {
                     .add_service(GatewayStateServer::new(api.clone()))
                     .add_service(GatewayInterfacesServer::new(api.clone()))
                     .add_service(GatewaySuppressionServer::new(api.clone()))
+                    .add_service(GatewayTraceServer::new(api.clone()))
                     .add_service(GatewayClusterServer::new(api))
                     .serve_with_incoming(UnixListenerStream::new(listener));
                 tokio::select! {

@@ -37,6 +37,7 @@ const TABLE: &[(&str, ApiRole)] = &[
     ("/sluice.v1.GatewayState/ListUnderlay", Viewer),
     ("/sluice.v1.GatewaySuppression/ListSuppressionEntries", Viewer),
     ("/sluice.v1.GatewaySuppression/FlushSuppressionEntries", Provisioner),
+    ("/sluice.v1.GatewayTrace/TraceFrame", Viewer),
     ("/sluice.v1.GatewayInterfaces/AddInterfaces", Admin),
     ("/sluice.v1.GatewayInterfaces/RemoveInterfaces", Admin),
     ("/sluice.v1.GatewayInterfaces/ReloadInterfaces", Admin),

@@ -19,18 +19,23 @@ use cluster::host::Cluster;
 use proto::v1::gateway_interfaces_server::GatewayInterfacesServer;
 use proto::v1::gateway_state_server::GatewayStateServer;
 use proto::v1::gateway_suppression_server::GatewaySuppressionServer;
+use proto::v1::gateway_trace_server::GatewayTraceServer;
 use tonic::service::Routes;
 
 use crate::api::interfaces::{Configured, InterfaceService, Registry};
 use crate::api::local_host::Local;
 use crate::api::reload::Reloader;
-use crate::api::service::{StateService, SuppressionService};
+use crate::api::service::{StateService, SuppressionService, TraceService};
 use crate::control::ControlHandle;
 use crate::state::Shared;
 
 /// The names of our services.
-const SERVICES: [&str; 3] =
-    ["sluice.v1.GatewayState", "sluice.v1.GatewayInterfaces", "sluice.v1.GatewaySuppression"];
+const SERVICES: [&str; 4] = [
+    "sluice.v1.GatewayState",
+    "sluice.v1.GatewayInterfaces",
+    "sluice.v1.GatewaySuppression",
+    "sluice.v1.GatewayTrace",
+];
 /// How often a remote listener that cannot be served yet is tried again: whoever has made the host a
 /// member of a cluster goes on with the API at once.
 const RETRY: Duration = Duration::from_millis(200);
@@ -72,12 +77,14 @@ pub async fn serve(
     let registry = Arc::new(Registry::new(Arc::clone(&shared), control.clone(), configured));
     let looked_at = Arc::clone(&shared);
     let routes = |config: &ConfigService| {
+        let trace = TraceService::new(Arc::clone(&looked_at));
         let suppression = SuppressionService::new(Arc::clone(&looked_at), config.clone());
         let state = StateService::new(looked_at, control, config.clone(), Arc::clone(&registry));
         let interfaces = InterfaceService::new(Arc::clone(&registry), config.clone());
         Routes::new(GatewayStateServer::new(state))
             .add_service(GatewayInterfacesServer::new(interfaces))
             .add_service(GatewaySuppressionServer::new(suppression))
+            .add_service(GatewayTraceServer::new(trace))
     };
     let audit = cluster.audit();
     let api = Api::new(Arc::new(cluster.clone()), local, audit, routes, &SERVICES).await?;

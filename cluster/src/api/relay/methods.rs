@@ -14,6 +14,7 @@ const METHODS: &[&str] = &[
     "/sluice.v1.GatewayState/ListTunnels",
     "/sluice.v1.GatewayState/ListUnderlay",
     "/sluice.v1.GatewaySuppression/ListSuppressionEntries",
+    "/sluice.v1.GatewayTrace/TraceFrame",
 ];
 
 /// Whether the method with this path can be addressed to another member.

@@ -9,6 +9,7 @@ mod ports;
 mod state;
 mod status;
 mod suppression;
+mod trace;
 mod tunnels;
 
 use std::time::{SystemTime, UNIX_EPOCH};
@@ -16,6 +17,7 @@ use std::time::{SystemTime, UNIX_EPOCH};
 pub use state::StateService;
 pub(crate) use status::condition;
 pub use suppression::SuppressionService;
+pub use trace::TraceService;
 
 use crate::state::clock::duration;
 

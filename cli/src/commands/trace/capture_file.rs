@@ -1,0 +1,179 @@
+//! Takes one frame out of a pcap or pcapng file.
+
+use std::fs::File;
+use std::io::{self, Read, Write as _};
+use std::path::Path;
+
+use pcap_file::DataLink;
+use pcap_file::pcap::PcapReader;
+use pcap_file::pcapng::{Block, PcapNgReader};
+
+use crate::args::Captured;
+use crate::failure::Failure;
+
+/// How a pcapng file begins, in either byte order.
+const SECTION_HEADER: [u8; 4] = [0x0a, 0x0d, 0x0d, 0x0a];
+/// No port takes a longer frame.
+const FRAME_BYTES_MAX: usize = 16_384;
+
+/// Why a file does not give the frame.
+#[derive(Debug, PartialEq, Eq, thiserror::Error)]
+enum Problem {
+    #[error("it is no pcap or pcapng file; if it is compressed, unpack it first")]
+    Format,
+    #[error("it is damaged or cut off after frame {0}; choose an earlier frame")]
+    Damaged(u64),
+    #[error("it has no such frame, only {0} in all")]
+    Missing(u64),
+    #[error("the link type is {0}, not Ethernet; capture on one interface, not on `any`")]
+    LinkType(u32),
+    #[error(
+        "the frame has {0} bytes, more than any port takes; capture with GRO and TSO turned off"
+    )]
+    TooLong(usize),
+}
+
+/// A frame as the file has it.
+#[derive(Debug, PartialEq, Eq)]
+struct Record {
+    bytes: Vec<u8>,
+    /// Its length on the wire.
+    len: usize,
+}
+
+impl Record {
+    fn new(link: DataLink, bytes: &[u8], len: u32) -> Result<Self, Problem> {
+        let len = usize::try_from(len).unwrap_or(usize::MAX);
+        match link {
+            DataLink::ETHERNET if len > FRAME_BYTES_MAX => Err(Problem::TooLong(len)),
+            // A simple packet block counts its padding as data.
+            DataLink::ETHERNET => Ok(Self { bytes: bytes[..len.min(bytes.len())].into(), len }),
+            other => Err(Problem::LinkType(other.into())),
+        }
+    }
+}
+
+/// The frame. What the capture has cut off becomes zeros, so that the frame keeps its length.
+pub(super) fn frame(captured: &Captured) -> Result<Vec<u8>, Failure> {
+    let Captured { path, number } = captured;
+    let unreadable = |source| Failure::Read { path: path.clone(), source };
+    let mut input: Box<dyn Read> = if path == Path::new("-") {
+        Box::new(io::stdin())
+    } else {
+        Box::new(File::open(path).map_err(unreadable)?)
+    };
+    let mut magic = Vec::new();
+    input.by_ref().take(4).read_to_end(&mut magic).map_err(unreadable)?;
+    let Record { mut bytes, len } = find(&magic, input, *number).map_err(|problem| {
+        let message = format!("cannot take frame {number} of {}: {problem}", path.display());
+        match problem {
+            Problem::Missing(_) => Failure::NotFound { message },
+            _ => Failure::CaptureFile(message),
+        }
+    })?;
+    if bytes.len() < len {
+        let kept = bytes.len();
+        // The trace is of use without the warning.
+        _ = writeln!(
+            io::stderr(),
+            "warning: the file has {kept} of {len} bytes; the rest is zeros"
+        );
+        bytes.resize(len, 0);
+    }
+    Ok(bytes)
+}
+
+fn find(magic: &[u8], rest: impl Read, number: u64) -> Result<Record, Problem> {
+    let input = magic.chain(rest);
+    if magic == SECTION_HEADER { in_pcapng(input, number) } else { in_pcap(input, number) }
+}
+
+fn in_pcap(input: impl Read, number: u64) -> Result<Record, Problem> {
+    let mut reader = PcapReader::new(input).map_err(|_| Problem::Format)?;
+    let link = reader.header().datalink;
+    let mut passed = 0;
+    // Raw, because the library refuses a frame that was longer than the snap length.
+    while let Some(packet) = reader.next_raw_packet() {
+        let packet = packet.map_err(|_| Problem::Damaged(passed))?;
+        passed += 1;
+        if passed == number {
+            return Record::new(link, &packet.data, packet.orig_len);
+        }
+    }
+    Err(Problem::Missing(passed))
+}
+
+fn in_pcapng(input: impl Read, number: u64) -> Result<Record, Problem> {
+    let mut reader = PcapNgReader::new(input).map_err(|_| Problem::Format)?;
+    let mut passed = 0;
+    while let Some(block) = reader.next_block() {
+        let (interface, data, len) = match block.map_err(|_| Problem::Damaged(passed))? {
+            Block::EnhancedPacket(it) => (it.interface_id, it.data, it.original_len),
+            Block::Packet(it) => (it.interface_id.into(), it.data, it.original_len),
+            Block::SimplePacket(it) => (0, it.data, it.original_len),
+            _ => continue,
+        };
+        passed += 1;
+        if passed == number {
+            let bytes = data.into_owned();
+            let interface =
+                usize::try_from(interface).ok().and_then(|at| reader.interfaces().get(at));
+            let interface = interface.ok_or(Problem::Damaged(passed - 1))?;
+            return Record::new(interface.linktype, &bytes, len);
+        }
+    }
+    Err(Problem::Missing(passed))
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn words(words: &[u32]) -> Vec<u8> {
+        words.iter().flat_map(|word| word.to_le_bytes()).collect()
+    }
+
+    /// Two frames of which 4 bytes were kept: one of 4 bytes, one of 1514.
+    fn pcap(link: u32) -> Vec<u8> {
+        let header = [0xa1b2_c3d4, 0x0004_0002, 0, 0, 4, link];
+        words(&[&header[..], &[0, 0, 4, 4, 1], &[0, 0, 4, 1514, 2]].concat())
+    }
+
+    /// The same, the second on another interface and after a block that is no frame.
+    fn pcapng(link: u32) -> Vec<u8> {
+        let blocks: [&[u32]; 6] = [
+            &[0x0a0d_0d0a, 28, 0x1a2b_3c4d, 1, u32::MAX, u32::MAX, 28],
+            &[1, 20, 1, 4, 20],
+            &[6, 36, 0, 0, 0, 4, 4, 1, 36],
+            &[1, 20, link, 4, 20],
+            &[0x0bad, 16, 0, 16],
+            &[6, 36, 1, 0, 0, 4, 1514, 2, 36],
+        ];
+        words(&blocks.concat())
+    }
+
+    fn take(file: &[u8], number: u64) -> Result<Record, Problem> {
+        let (magic, rest) = file.split_at(file.len().min(4));
+        find(magic, rest, number)
+    }
+
+    #[test]
+    fn frames_are_counted_from_one_in_both_formats() {
+        for file in [pcap(1), pcapng(1)] {
+            assert_eq!(take(&file, 1), Ok(Record { bytes: vec![1, 0, 0, 0], len: 4 }));
+            assert_eq!(take(&file, 2), Ok(Record { bytes: vec![2, 0, 0, 0], len: 1514 }));
+            assert_eq!(take(&file, 3), Err(Problem::Missing(2)));
+            assert_eq!(take(&file[..file.len() - 1], 2), Err(Problem::Damaged(1)));
+        }
+    }
+
+    #[test]
+    fn what_is_no_capture_of_ethernet_is_refused() {
+        for file in [pcap(113), pcapng(113)] {
+            assert_eq!(take(&file, 2), Err(Problem::LinkType(113)));
+        }
+        for file in [&b""[..], b"hosts: [{name: gw-a}, {name: gw-b}]", &SECTION_HEADER] {
+            assert_eq!(take(file, 1), Err(Problem::Format));
+        }
+    }
+}

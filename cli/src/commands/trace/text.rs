@@ -1,0 +1,199 @@
+//! A trace as people read it: the stages on each host, then the verdict.
+
+use std::fmt::Write as _;
+
+use bridge_model::text::Escaped;
+use proto::v1::trace_copy::Kind;
+use proto::v1::{FrameTrace, TraceCopy, TraceDrop};
+
+use super::journey::{Hop, Journey, Verdict};
+use crate::output::{Colour, Tone, grouped, rate, span};
+
+/// How many copies of a host, and how many lines of a kind below the verdict, are shown without `-o wide`.
+const COPIES_SHOWN: usize = 20;
+const LINES_SHOWN: usize = 4;
+
+/// How the text looks.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Style {
+    pub(super) colour: Colour,
+    /// Every copy is shown, with its bytes.
+    pub(super) is_wide: bool,
+}
+
+impl Style {
+    const fn shown(self, count: usize) -> usize {
+        if self.is_wide { usize::MAX } else { count }
+    }
+}
+
+/// The whole text.
+pub(super) fn of(journey: &Journey, style: Style) -> String {
+    let mut text = String::new();
+    if let Some(first) = journey.traces().next() {
+        label(&mut text, "FRAME", &format!("{} ({} bytes)", first.summary, first.frame_length));
+    }
+    for hop in &journey.hops {
+        stages(&mut text, hop, style);
+    }
+    let (tone, verdict) = verdict(journey, style);
+    _ = writeln!(text, "\nVERDICT {}", style.colour.paint(tone, &verdict));
+    // Of a frame that arrives, the copies that a bridge has to drop are no news.
+    let is_news = |(_, drop): &(&str, &TraceDrop)| {
+        journey.verdict != Verdict::Forwarded || drop.severity != "expected"
+    };
+    let mut drops: Vec<_> = journey.drops().filter(is_news).collect();
+    drops.sort_by_key(|(_, drop)| drop.severity == "expected");
+    let is_one = journey.verdict == Verdict::Dropped && drops.len() == 1;
+    for (host, drop) in drops.into_iter().take(style.shown(LINES_SHOWN)) {
+        if !is_one {
+            label(&mut text, "DROP", &format!("{} on {host}, {}", drop.reason, drop.port));
+        }
+        label(&mut text, "WHY", &drop.why);
+        label(&mut text, "SEEN", &seen(drop));
+        label(&mut text, "FIX", &drop.fix);
+    }
+    for note in notes(journey).take(style.shown(LINES_SHOWN)) {
+        label(&mut text, "NOTE", &note);
+    }
+    text
+}
+
+fn label(text: &mut String, label: &str, line: &str) {
+    _ = writeln!(text, "{label:<7} {}", Escaped(line));
+}
+
+fn stages(text: &mut String, hop: &Hop, style: Style) {
+    let Some(trace) = &hop.trace else { return };
+    let from = hop.from.as_ref().map(|from| format!(", from {from}")).unwrap_or_default();
+    _ = writeln!(
+        text,
+        "\n{}",
+        Escaped(&format!("{} (revision {}){from}", hop.host, trace.revision))
+    );
+    let mut lines = Lines { text, style, number: 0 };
+    for step in &trace.steps {
+        lines.stage(&step.stage, &step.text, &step.drop_reason);
+    }
+    lines.copies(trace);
+}
+
+/// The numbered lines of one host.
+struct Lines<'t> {
+    text: &'t mut String,
+    style: Style,
+    number: usize,
+}
+
+impl Lines<'_> {
+    fn stage(&mut self, stage: &str, line: &str, drop_reason: &str) {
+        self.number += 1;
+        _ = write!(self.text, "{:>2} {stage:<9} {}", self.number, Escaped(line));
+        if !drop_reason.is_empty() {
+            let drop = self.style.colour.paint(Tone::Bad, &format!("DROP {drop_reason}"));
+            _ = write!(self.text, "   {drop}");
+        }
+        self.text.push('\n');
+    }
+
+    fn more(&mut self, line: &str) {
+        _ = writeln!(self.text, "{:13}{line}", "");
+    }
+
+    fn copies(&mut self, trace: &FrameTrace) {
+        let shown = self.style.shown(COPIES_SHOWN);
+        for copy in trace.copies.iter().take(shown) {
+            let mut line = copy.path.clone();
+            match (copy.rewrite.as_str(), trace.copies.len()) {
+                ("", _) => {}
+                (rewrite, 1) => self.stage("rewrite", rewrite, ""),
+                (rewrite, _) => _ = write!(line, ": {rewrite}"),
+            }
+            self.stage("tx", &line, &copy.drop_reason);
+            if self.style.is_wide {
+                copy.frames.iter().for_each(|frame| self.more(&hex(frame)));
+            }
+        }
+        if let Some(left) = trace.copies.len().checked_sub(shown).filter(|left| *left > 0) {
+            self.more(&format!("and {left} more; -o wide shows all"));
+        }
+    }
+}
+
+fn hex(bytes: &[u8]) -> String {
+    bytes.iter().fold(String::new(), |mut text, byte| {
+        _ = write!(text, "{byte:02x}");
+        text
+    })
+}
+
+fn verdict(journey: &Journey, style: Style) -> (Tone, String) {
+    match journey.verdict {
+        Verdict::Forwarded => {
+            let exits: Vec<String> = journey.exits().map(|(host, copy)| exit(host, copy)).collect();
+            let copies = if exits.len() == 1 { "copy" } else { "copies" };
+            (Tone::Good, format!("forwarded: {} {copies}, to {}", exits.len(), list(&exits, style)))
+        }
+        Verdict::Answered => (Tone::Good, "answered by ARP and ND suppression".to_owned()),
+        Verdict::Consumed => {
+            let protocol = journey.traces().map(|it| &*it.consumed_as).find(|it| !it.is_empty());
+            (Tone::Good, format!("consumed: {}", protocol.unwrap_or_default()))
+        }
+        Verdict::Dropped => {
+            let drops = journey.drops().map(|(host, drop)| format!("{} on {host}", drop.reason));
+            let mut drops: Vec<String> = drops.collect();
+            drops.dedup();
+            (Tone::Bad, format!("dropped: {}", list(&drops, style)))
+        }
+        Verdict::Incomplete => {
+            (Tone::Warning, "incomplete: the frame goes to a host that was not asked".to_owned())
+        }
+    }
+}
+
+fn exit(host: &str, copy: &TraceCopy) -> String {
+    match copy.kind() {
+        Kind::Host => format!("host {}", copy.peer),
+        Kind::ExternalVtep => format!("external VTEP {}", copy.peer),
+        Kind::FloodGroup => format!("flood group {}", copy.peer),
+        Kind::Port | Kind::Unspecified => format!("{} on {host}", copy.port),
+    }
+}
+
+fn list(items: &[String], style: Style) -> String {
+    let (shown, left) = items.split_at(items.len().min(style.shown(LINES_SHOWN)));
+    match left.len() {
+        0 => shown.join(", "),
+        left => format!("{} and {left} more", shown.join(", ")),
+    }
+}
+
+fn seen(drop: &TraceDrop) -> String {
+    let TraceDrop { reason, port, .. } = drop;
+    if drop.frames == 0 {
+        return format!("{port} has dropped no real frame as {reason}");
+    }
+    let frames = if drop.frames == 1 { "frame" } else { "frames" };
+    let (count, now) = (grouped(drop.frames), rate(drop.frames_per_second));
+    let mut text = format!("{count} {frames} dropped as {reason} on {port}, {now} now");
+    if !drop.last_summary.is_empty() {
+        _ = write!(text, "; {} ago: {}", span(drop.last_age.as_ref()), drop.last_summary);
+    }
+    text
+}
+
+/// Where the trace ends before the frame does.
+fn notes(journey: &Journey) -> impl Iterator<Item = String> {
+    let unasked = journey.hops.iter().filter_map(|hop| {
+        Some(format!("The copy for {} was not followed: {}", hop.host, hop.error.as_ref()?))
+    });
+    let foreign = journey.exits().filter_map(|(host, copy)| {
+        let who = match copy.kind() {
+            Kind::ExternalVtep => "It does not run Sluice",
+            Kind::FloodGroup => "Its listeners do not run Sluice",
+            Kind::Host | Kind::Port | Kind::Unspecified => return None,
+        };
+        Some(format!("The trace ends at {}. {who}: look there for the rest.", exit(host, copy)))
+    });
+    unasked.chain(foreign)
+}

@@ -1,0 +1,340 @@
+//! A trace as the API tells it: a line for each stage, the copies, and the drops with their causes.
+
+use std::fmt::Write as _;
+
+use bridge_model::catalog::reason::{DropReason, Stage};
+use bridge_model::compile::{Domain, PeerTable, ReservedAction};
+use bridge_model::topology::{Kind, LinkKey};
+use bridge_model::types::{Fid, MacAddr};
+use fwd::counters::{PortSlot, Snapshot};
+use fwd::trace::{Copy, Entry, Learning, Step, Verdict, Way};
+use proto::v1;
+use proto::v1::frame_trace::Verdict as Ending;
+use proto::v1::trace_copy::Kind as CopyKind;
+use wire::ethernet::{Header, MAX_TAGS};
+use wire::text::describe;
+
+use super::case::{Case, tags};
+use super::cause::{self, Loss};
+use super::outer::Outer;
+use crate::state::clock::duration;
+
+/// How many copies carry their bytes: so many to hosts, and so many others.
+const COPIES_WITH_BYTES: usize = 64;
+/// How many dropped copies are explained.
+const DROPS_MAX: usize = 16;
+
+/// The reply.
+pub(super) fn tell(case: &Case<'_>) -> v1::FrameTrace {
+    let trace = case.trace;
+    let mut steps = vec![line("rx", arrival(case))];
+    steps.extend(trace.steps.iter().map(|step| stage(case, step)));
+    steps.extend(storm(case));
+    let (copies, mut ending, consumed_as) = match &trace.verdict {
+        Verdict::Send(copies) => (copies.as_slice(), Ending::Forwarded, ""),
+        Verdict::Answered(copy) => (std::slice::from_ref(copy), Ending::Answered, ""),
+        Verdict::Punt(reason) => (&[][..], Ending::Consumed, reason.name()),
+        Verdict::Drop(_) => (&[][..], Ending::Dropped, ""),
+    };
+    let lost = copies.iter().filter_map(|copy| {
+        let reason = *copy.frames.as_ref().err()?;
+        Some(Loss { reason, port: copy.port, way: Some(copy.way) })
+    });
+    let mut losses: Vec<Loss> = lost.collect();
+    if let Verdict::Drop(reason) = trace.verdict {
+        end(case, &mut steps, reason);
+        losses.push(Loss { reason, port: trace.port, way: None });
+    } else if !copies.is_empty() && losses.len() == copies.len() {
+        ending = Ending::Dropped;
+    }
+    losses.truncate(DROPS_MAX);
+    let counts = if losses.is_empty() { Snapshot::default() } else { case.shared.reading().total };
+    v1::FrameTrace {
+        host: case.site.view.host.to_string(),
+        revision: case.site.revision.0,
+        summary: describe(case.frame),
+        frame_length: u32::try_from(case.frame.len()).unwrap_or(u32::MAX),
+        steps,
+        verdict: ending.into(),
+        copies: ways_out(case, copies),
+        drops: losses.iter().map(|loss| explained(case, loss, &counts)).collect(),
+        consumed_as: consumed_as.to_owned(),
+    }
+}
+
+fn line(stage: &str, text: impl Into<String>) -> v1::TraceStep {
+    v1::TraceStep { stage: stage.to_owned(), text: text.into(), drop_reason: String::new() }
+}
+
+fn arrival(case: &Case<'_>) -> String {
+    let mut text = format!("interface {}", case.interface(case.interface));
+    if let Some(port) = case.view(case.trace.port) {
+        if !port.members.is_empty() {
+            _ = write!(text, " of LAG {}", port.interface);
+        }
+        let owner = if port.kind == Kind::Trunk { "gateway bridge" } else { "bridge" };
+        _ = write!(text, ", {} of {owner} {}", port.object(), port.bridge);
+    }
+    // Whether such a frame is received depends on the device and its buffers, not on the tables.
+    let size = Header::parse(case.frame).map_or(0, |it| case.frame.len() - it.payload_offset());
+    let mtu = case.site.view.interface(case.interface).map(|interface| interface.mtu);
+    if let Some(mtu) = mtu.filter(|mtu| size > usize::from(*mtu)) {
+        _ = write!(
+            text,
+            "; {size} bytes exceed its MTU of {mtu}, so the frame may not be received"
+        );
+    }
+    text
+}
+
+fn stage(case: &Case<'_>, step: &Step) -> v1::TraceStep {
+    match step {
+        Step::Reserved(action) => line("reserved", reserved(case, *action)),
+        Step::Underlay { link } => {
+            let outer = case.outer().map(|outer| format!(": {outer}")).unwrap_or_default();
+            line("underlay", format!("link {}{outer}", case.link(*link)))
+        }
+        Step::FromKernel { link } => {
+            line("underlay", format!("from the kernel, for link {}", case.link(*link)))
+        }
+        Step::ToKernel { copied: None } => line("underlay", "for the kernel"),
+        Step::ToKernel { copied: Some(reason) } => {
+            line("underlay", format!("for the kernel, with a copy for Sluice ({reason})"))
+        }
+        Step::Fragment => line("underlay", "a fragment, without the rest of its packet"),
+        Step::Reassembled { fragments } => {
+            line("underlay", format!("{fragments} fragments are reassembled"))
+        }
+        Step::Tunnelled { inner, .. } => {
+            line("decap", format!("from {}: {}", case.port(case.trace.port), describe(inner)))
+        }
+        Step::Classified { fid, popped, .. } => line("classify", class(case, *fid, *popped)),
+        Step::LeaseOver => line("lease", "this host's lease for the trunk has expired"),
+        Step::Source { mac, entry, learning } => {
+            line("learn", format!("{mac} {}", source(case, *entry, *learning)))
+        }
+        Step::Destination { mac, entry: Some(entry) } => {
+            line("lookup", format!("{mac} is {}", known(case, *entry)))
+        }
+        Step::Destination { mac, entry: None } => {
+            line("lookup", format!("{mac} is the frame's own source"))
+        }
+        Step::Redirected => {
+            line("lookup", "this host's trunk to that segment has failed: redirect")
+        }
+        Step::Answered { owner } => line("suppress", format!("answer in the name of {owner}")),
+        Step::AskedAgain => line("suppress", "this question was answered lately: ask the owner"),
+        Step::Floods { destination } => {
+            let kind = match flood_limit(*destination) {
+                DropReason::StormBroadcast => "broadcast".to_owned(),
+                DropReason::StormMulticast => format!("{destination} is multicast"),
+                _ => format!("{destination} is unknown"),
+            };
+            line("lookup", format!("{kind}: flood"))
+        }
+    }
+}
+
+fn reserved(case: &Case<'_>, action: ReservedAction) -> String {
+    let address = case.header().map_or(MacAddr::ZERO, |header| header.destination);
+    let fate = match action {
+        ReservedAction::Drop(_) => String::new(),
+        ReservedAction::Consume(reason) => format!(": for the control plane ({reason})"),
+        ReservedAction::Relay(_) => ": relay to the other trunks".to_owned(),
+    };
+    format!("{address} is a reserved address{fate}")
+}
+
+fn class(case: &Case<'_>, fid: Fid, popped: usize) -> String {
+    let mut text = tags(case.inner(), MAX_TAGS);
+    let (Some((domain, _)), Some(origin)) = (case.site.numbering.domain_of(fid), case.origin())
+    else {
+        return text;
+    };
+    let trunk = case.trunk(case.trace.port);
+    let is_untagged = case.header().and_then(|it| it.outer_vid_raw()).is_none_or(|vid| vid == 0);
+    if let (Some(_), Some(vid), true) = (trunk, origin.vid, is_untagged) {
+        _ = write!(text, ", so native VLAN {vid}");
+    }
+    if let Domain::Transit(gateway, _) = domain {
+        return format!("{text} -> transit between the trunks of gateway bridge {gateway}");
+    }
+    _ = write!(text, " -> bridge {}", domain.owner());
+    if let (Some(trunk), Some(vid)) = (trunk, origin.vid) {
+        let gateway_bridge = trunk.gateway_bridge.clone();
+        let key = LinkKey { gateway_bridge, vid, inner_vid: origin.inner_vid };
+        _ = write!(text, " (vlanLinks/{key})");
+    }
+    if popped > 0 {
+        _ = write!(text, "; pop {}", tags(case.inner(), popped));
+    }
+    text
+}
+
+fn known(case: &Case<'_>, entry: Entry) -> String {
+    let origin = if entry.is_static { "static" } else { "learned" };
+    format!("{origin} on {}", case.place(entry.member))
+}
+
+fn source(case: &Case<'_>, entry: Option<Entry>, learning: Learning) -> String {
+    let state = entry.map_or_else(|| "new".to_owned(), |entry| known(case, entry));
+    let effect = match learning {
+        Learning::Known | Learning::Refused(_) => "",
+        Learning::Learned if entry.is_some() => " and would move here",
+        Learning::Learned => " and would be learned",
+        Learning::Limited => " and is not learned here: a MAC limit is reached",
+        Learning::Off => " and is not learned here: learning is off",
+        Learning::Held => " and flaps: it moves here only when that port is quiet",
+        Learning::Redirected => " and is not learned here: another host has redirected the frame",
+    };
+    format!("is {state}{effect}")
+}
+
+/// The limit of storm control under which a frame is flooded.
+const fn flood_limit(destination: MacAddr) -> DropReason {
+    if destination.is_broadcast() {
+        DropReason::StormBroadcast
+    } else if destination.is_group() {
+        DropReason::StormMulticast
+    } else {
+        DropReason::StormUnknown
+    }
+}
+
+fn rate(case: &Case<'_>, port: PortSlot, reason: DropReason) -> f64 {
+    case.shared.observed.lock().window.per_second(|reading| reading.total.drops(port, reason))
+}
+
+/// The workers' token buckets cannot be asked, but their counters show whether they run dry.
+fn storm_warning(case: &Case<'_>, port: PortSlot, reason: DropReason) -> Option<String> {
+    let rate = rate(case, port, reason).ceil();
+    (rate > 0.0).then(|| format!("{reason} drops {rate:.0} such frames a second now"))
+}
+
+fn flooded_to(case: &Case<'_>) -> Option<MacAddr> {
+    case.trace.steps.iter().find_map(|step| match step {
+        Step::Floods { destination } => Some(*destination),
+        _ => None,
+    })
+}
+
+fn storm(case: &Case<'_>) -> Option<v1::TraceStep> {
+    let Verdict::Send(_) = case.trace.verdict else { return None };
+    let warning = storm_warning(case, case.trace.port, flood_limit(flooded_to(case)?))?;
+    Some(line("storm", format!("{warning}; what follows holds if this one passes")))
+}
+
+/// Marks the stage that drops the frame. Those that let nothing through have left no step.
+fn end(case: &Case<'_>, steps: &mut Vec<v1::TraceStep>, reason: DropReason) {
+    let last = case.trace.steps.last();
+    match reason.stage() {
+        Stage::Classify if last != Some(&Step::LeaseOver) => {
+            steps.push(line("classify", tags(case.inner(), MAX_TAGS)));
+        }
+        Stage::Reserved if !matches!(last, Some(Step::Reserved(_))) => {
+            steps.push(line("reserved", reserved(case, ReservedAction::Drop(reason))));
+        }
+        _ => {}
+    }
+    if let Some(step) = steps.last_mut() {
+        reason.name().clone_into(&mut step.drop_reason);
+    }
+}
+
+fn ways_out(case: &Case<'_>, copies: &[Copy]) -> Vec<v1::TraceCopy> {
+    let (mut to_hosts, mut others) = (0, 0);
+    let with_bytes = |copy: &Copy| {
+        let mut message = way_out(case, copy);
+        let listed = if message.kind() == CopyKind::Host { &mut to_hosts } else { &mut others };
+        if let Ok(frames) = &copy.frames
+            && *listed < COPIES_WITH_BYTES
+        {
+            *listed += 1;
+            message.frames = frames.iter().map(|frame| frame.clone().into()).collect();
+        }
+        message
+    };
+    copies.iter().map(with_bytes).collect()
+}
+
+fn far_end(peer: &PeerTable) -> (CopyKind, String) {
+    if peer.remote.is_multicast() {
+        (CopyKind::FloodGroup, peer.remote.to_string())
+    } else if peer.is_host {
+        (CopyKind::Host, peer.name.to_string())
+    } else {
+        (CopyKind::ExternalVtep, peer.name.to_string())
+    }
+}
+
+fn way_out(case: &Case<'_>, copy: &Copy) -> v1::TraceCopy {
+    let (kind, peer) = case.peer(copy.way).map_or((CopyKind::Port, String::new()), far_end);
+    let port = case.port(copy.port);
+    let interface = copy.interface.map(|id| case.interface(id)).unwrap_or_default();
+    let frames = copy.frames.as_deref().unwrap_or_default();
+    let mut path =
+        if kind == CopyKind::FloodGroup { format!("group {peer}") } else { port.clone() };
+    if !interface.is_empty() {
+        _ = write!(path, " by interface {interface}");
+    }
+    let lag = case.view(copy.port).filter(|port| !port.members.is_empty());
+    if let Some(lag) = lag.map(|port| &port.interface) {
+        _ = write!(path, " {} LAG {lag}", if interface.is_empty() { "on" } else { "of" });
+    }
+    let header = frames.first().and_then(|frame| Header::parse(frame).ok());
+    if let Some(header) = header.filter(|_| matches!(kind, CopyKind::Host | CopyKind::ExternalVtep))
+    {
+        _ = write!(path, " to next hop {}", header.destination);
+    }
+    let is_flooded = flooded_to(case).is_some();
+    let storm = is_flooded.then(|| storm_warning(case, copy.port, DropReason::StormEgress));
+    if let Some(warning) = storm.flatten() {
+        _ = write!(path, " ({warning})");
+    }
+    v1::TraceCopy {
+        kind: kind.into(),
+        port,
+        peer,
+        interface,
+        rewrite: rewrite(case, copy.way, frames),
+        path,
+        frames: Vec::new(),
+        drop_reason: copy.frames.as_ref().err().map(ToString::to_string).unwrap_or_default(),
+    }
+}
+
+fn rewrite(case: &Case<'_>, way: Way, frames: &[Vec<u8>]) -> String {
+    let Some(first) = frames.first() else { return String::new() };
+    match way {
+        Way::Local { pushed: 0, .. } => "push no tag".to_owned(),
+        Way::Local { pushed, .. } => format!("push {}", tags(first, pushed)),
+        Way::Tunnel { vni, .. } => {
+            let outer = Outer::of(first, &case.site.tables.underlay);
+            let outer = outer.map_or_else(|| format!("VNI {vni}"), |outer| outer.to_string());
+            match frames.len() {
+                1 => format!("push {outer}"),
+                count => format!("push {outer}, in {count} fragments"),
+            }
+        }
+    }
+}
+
+fn explained(case: &Case<'_>, loss: &Loss, counts: &Snapshot) -> v1::TraceDrop {
+    let Loss { reason, port, .. } = *loss;
+    let cause = cause::of(case, loss);
+    let last = case.shared.observed.lock().samples.get(port, reason).map(|(moment, sample)| {
+        (describe(&sample.head), duration(case.shared.now().saturating_sub(*moment)))
+    });
+    let (last_summary, last_age) = last.unzip();
+    v1::TraceDrop {
+        reason: reason.name().to_owned(),
+        severity: reason.severity().name().to_owned(),
+        port: case.port(port),
+        why: cause.why,
+        fix: cause.fix,
+        frames: counts.drops(port, reason),
+        frames_per_second: rate(case, port, reason),
+        last_summary: last_summary.unwrap_or_default(),
+        last_age,
+    }
+}
