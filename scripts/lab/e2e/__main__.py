@@ -44,6 +44,7 @@ BRIDGE = {
 }
 # The same for `./scripts/soak operate`.
 OPERATE = {
+    "operate_trace": (),
     "operate_site": (),
 }
 PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE)}
