@@ -5,6 +5,7 @@
 //!              |-----> cluster-mac-sync: learned MACs, beside the log
 //!              |-----> leases: the heartbeat thread
 //!              `-----> transport: gRPC between members ---> cluster-security: certificates, TLS
+//!   metrics ---> host
 //! ```
 //!
 //! One host alone is a cluster of one and needs nothing else.
@@ -19,6 +20,7 @@ pub mod host;
 pub mod inbox;
 pub mod leases;
 pub mod logging;
+pub mod metrics;
 mod transport;
 
 // The daemon reaches these through this crate alone.

@@ -245,6 +245,10 @@ conditions! {
         effect: "Remote clients cannot connect; the local socket works.",
         remedy: "Do what the message says. sluiced retries every few seconds and needs no restart.",
         details: "The remote API needs certificates, which a host has after `sluice cluster init` or `sluice cluster join`.";
+    MetricsUnserved = "METRICS_UNSERVED", Warning,
+        meaning: "The node file sets an address for the metrics, but sluiced cannot listen there.",
+        effect: "Prometheus cannot scrape this host. Forwarding is not affected.",
+        remedy: "Free the port (`ss -ltnp` names its program) or give the host that address; sluiced keeps trying. Or correct `metrics.listen` in the node file and restart sluiced.";
     PathMtu = "PATH_MTU", Warning,
         meaning: "Ports of a bridge accept larger packets than its tunnels can carry.",
         effect: "Packets that are too large for a tunnel leave in fragments, at a limited rate, if the zone's `fragmentation` covers them. The others are dropped as `mtu_exceeded`, and the sender gets an ICMP error if it uses IPv6 or sets the don't-fragment bit.",

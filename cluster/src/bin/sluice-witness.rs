@@ -15,11 +15,12 @@ use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bridge_model::replicated::{MemberRole, WallTime};
-use bridge_model::topology::Topology;
+use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{Name, Revision};
 use clap::Parser;
 use cluster::api::{Api, Listener, LocalHost};
 use cluster::host::{Cluster, Options};
+use cluster::metrics::{self, MemberMetrics, Scrape};
 use cluster_raft::node::Timing;
 use proto::failure::Failure;
 use proto::v1::{self, ErrorReason};
@@ -55,6 +56,9 @@ struct Arguments {
     /// Local socket of the API.
     #[arg(long, value_name = "PATH", default_value = "/run/sluice-witness/sluice.sock")]
     socket: PathBuf,
+    /// Address to serve /metrics on for Prometheus, without TLS or authentication [default: none].
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    metrics_listen: Option<SocketAddr>,
 }
 
 fn main() -> ExitCode {
@@ -95,6 +99,13 @@ fn run(arguments: Arguments) -> Result<(), String> {
             arguments.listen
         ));
     }
+    if let Some(address) = arguments.metrics_listen
+        && (address.port() == 0 || address == arguments.listen)
+    {
+        return Err(format!(
+            "--metrics-listen {address}: give the metrics a port of their own, such as 7480"
+        ));
+    }
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
     runtime.block_on(serve(arguments))
@@ -118,6 +129,10 @@ async fn serve(arguments: Arguments) -> Result<(), String> {
         timing: Timing::default(),
     };
     let cluster = Cluster::start(options).await.map_err(|error| error.to_string())?;
+    if let Some(address) = arguments.metrics_listen {
+        let source = WitnessMetrics(MemberMetrics::new(cluster.clone()));
+        tokio::spawn(metrics::serve(address, Arc::new(source)));
+    }
     let audit = cluster.audit();
     let host = Arc::new(Witness { cluster: cluster.clone() });
     let api = Api::new(Arc::new(cluster.clone()), host, audit.clone(), |_| Routes::default(), &[])
@@ -174,6 +189,21 @@ fn local_socket(path: &Path) -> io::Result<UnixListener> {
 fn wall() -> WallTime {
     let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
     WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// A witness has only the metrics of every member.
+struct WitnessMetrics(MemberMetrics);
+
+impl metrics::Source for WitnessMetrics {
+    fn scrape(&self, _vlans: &VlanSet) -> Scrape {
+        self.0.scrape()
+    }
+
+    fn note_unserved(&self, why: Option<String>) {
+        if let Some(why) = why {
+            tracing::warn!("--metrics-listen: {why}; the witness keeps trying");
+        }
+    }
 }
 
 /// A host without workers: it runs any site, because it does nothing with it.

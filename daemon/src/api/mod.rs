@@ -5,6 +5,7 @@ mod change_notes;
 pub mod cluster_agent;
 pub mod interfaces;
 pub mod local_host;
+pub mod metrics;
 mod reload;
 pub mod service;
 

@@ -2,6 +2,7 @@
 //! before the publication.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::Scope;
@@ -45,7 +46,7 @@ impl Control {
         text: Option<&str>,
     ) -> Result<(), Failure> {
         self.publisher.follow_cluster(cluster);
-        let running = self.shared.site();
+        let (began, running) = (self.shared.now(), self.shared.site());
         let differences = running.topology.diff(site).len();
         if differences == 0 && running.revision == revision && self.publisher.is_numbered(&running)
         {
@@ -75,7 +76,7 @@ impl Control {
                     tracing::error!(%revision, why, "the revision cannot run on this host");
                 }
             })?;
-            self.publish(prepared, revision);
+            self.publish(prepared, revision, began);
             tracing::info!(%revision, objects = differences, "site changed");
         }
         self.shared.observed.lock().refused = None;
@@ -102,11 +103,11 @@ impl Control {
 
     /// Forgets what was learned in `scopes`: one image for all of them. Static MACs stay.
     pub(super) fn flush(&mut self, scopes: &[Scope]) -> Result<(), Failure> {
-        let site = self.shared.site();
+        let (began, site) = (self.shared.now(), self.shared.site());
         let job =
             Job { site: &site.topology, view: &self.view, epoch: self.publisher.next_epoch() };
         if let Some(prepared) = self.compiler.flush(job, scopes)? {
-            self.publish(prepared, site.revision);
+            self.publish(prepared, site.revision, began);
         }
         Ok(())
     }
@@ -114,17 +115,18 @@ impl Control {
     /// Publishes the same site again, because the host or the MAC table has changed. What was learned
     /// in `void` is forgotten.
     pub(super) fn republish(&mut self, void: &[Scope]) {
-        let site = self.shared.site();
+        let (began, site) = (self.shared.now(), self.shared.site());
         let precomputed = self.take_precomputed(void);
         let job =
             Job { site: &site.topology, view: &self.view, epoch: self.publisher.next_epoch() };
         match precomputed.map_or_else(|| self.compiler.recompile(job, void), Ok) {
-            Ok(prepared) => self.publish(prepared, site.revision),
+            Ok(prepared) => self.publish(prepared, site.revision, began),
             Err(error) => tracing::error!(%error, "cannot recompile the site"),
         }
     }
 
-    fn publish(&mut self, prepared: Prepared, revision: Revision) {
+    /// Hands the workers the tables of a change that was taken up at `began`.
+    fn publish(&mut self, prepared: Prepared, revision: Revision, began: Duration) {
         let Prepared { topology, view, numbering, compiled, image } = prepared;
         let (now, interfaces) = (self.shared.now(), self.shared.interfaces.all());
         self.compiler.commit(numbering);
@@ -134,7 +136,7 @@ impl Control {
         self.failover.keeper.handle(Event::Publishing(image.epoch(), host));
         self.transit.follow((&topology, &self.view), &interfaces, now);
         let refused = learning.learner.install(&image, &compiled.static_macs, now);
-        self.publisher.publish(&image);
+        self.publisher.publish(&image, began);
         let (members, fids) =
             (self.compiler.numbering.retired(), self.compiler.numbering.retired_fids());
         learning.learner.retire(members.clone(), fids);

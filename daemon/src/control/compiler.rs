@@ -125,6 +125,7 @@ impl Compiler {
         let begin = self.shared.now();
         let prepared = prepare(job.site, view, numbering, parts);
         self.last_duration = self.shared.now().saturating_sub(begin);
+        self.shared.timings.compile.observe(self.last_duration.as_secs_f64());
         prepared
     }
 

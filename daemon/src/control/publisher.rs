@@ -33,6 +33,8 @@ pub(super) struct Publisher {
     /// The revision of each image that a worker may still run.
     revisions: BTreeMap<Epoch, Revision>,
     pending: Vec<Pending>,
+    /// When the work began on each image that not all workers run yet.
+    began: BTreeMap<Epoch, Duration>,
     quiesced: bool,
 }
 
@@ -52,6 +54,7 @@ impl Publisher {
             cluster,
             revisions,
             pending: Vec::new(),
+            began: BTreeMap::new(),
             quiesced: false,
         }
     }
@@ -73,8 +76,9 @@ impl Publisher {
         Epoch(self.published().0 + 1)
     }
 
-    pub(super) fn publish(&mut self, image: &Arc<Image>) {
+    pub(super) fn publish(&mut self, image: &Arc<Image>, began: Duration) {
         self.mailboxes.publish(image);
+        self.began.insert(image.epoch(), began);
         self.quiesced = false;
     }
 
@@ -151,6 +155,10 @@ impl Publisher {
     pub(super) fn report_programmed(&mut self, now: Duration, oldest: Epoch) {
         self.shared.note_programmed(self.revisions.get(&oldest).copied().unwrap_or_default());
         self.revisions.retain(|epoch, _| *epoch >= oldest);
+        for (_, began) in self.began.extract_if(..=oldest, |_, _| true) {
+            let took = self.shared.now().saturating_sub(began);
+            self.shared.timings.programming.observe(took.as_secs_f64());
+        }
         let is_due = |pending: &mut Pending| {
             oldest >= pending.epoch || now.saturating_sub(pending.since) >= PROGRAM_LIMIT
         };

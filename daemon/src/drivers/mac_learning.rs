@@ -42,6 +42,8 @@ fn turn(shared: &Shared) -> Duration {
     learning.released.extend(turn.released);
     learning.rebuild |= turn.rebuild;
     learning.refused += turn.refused;
+    learning.learned += turn.learned;
+    learning.moved += turn.moved;
     let room = MOVES.saturating_sub(learning.moves.len());
     learning.moves.extend(turn.moves.iter().take(room));
     pause

@@ -92,6 +92,8 @@ pub struct Listeners {
     pub cluster: Option<ClusterListener>,
     /// Remote clients of the API.
     pub api: Option<SocketAddr>,
+    /// Prometheus.
+    pub metrics: Option<SocketAddr>,
     /// The state folder.
     pub state: PathBuf,
 }
@@ -103,6 +105,7 @@ impl Listeners {
             group: node.control_group.clone(),
             cluster: node.cluster.clone(),
             api: node.api,
+            metrics: node.metrics,
             state: node.state.clone(),
         }
     }

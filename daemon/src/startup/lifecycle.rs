@@ -88,6 +88,9 @@ pub fn run(node_path: &Path) -> Result<(), Ending> {
         };
         let served =
             api::serve(parts, engine.listeners.api, listener).await.map_err(|why| error(&why))?;
+        if let Some(address) = engine.listeners.metrics {
+            tokio::spawn(api::metrics::serve(address, Arc::clone(&engine.shared), cluster.clone()));
+        }
         let line = status_line(&engine.shared);
         tracing::info!(socket = %engine.listeners.socket.display(), status = line, "ready");
         systemd::ready(&line);

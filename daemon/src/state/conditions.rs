@@ -5,6 +5,7 @@
 
 use std::cmp::Ordering;
 use std::collections::HashMap;
+use std::sync::Arc;
 use std::time::Duration;
 
 pub use bridge_model::catalog::condition::{Reason, Severity};
@@ -58,7 +59,7 @@ pub fn sort(conditions: &mut [Condition]) {
 /// Since when each condition has been seen without a break.
 #[derive(Debug, Default)]
 pub struct Since {
-    seen: HashMap<(Reason, String), Duration>,
+    seen: Arc<HashMap<(Reason, String), Duration>>,
 }
 
 /// What changed between two looks at the conditions.
@@ -81,14 +82,20 @@ impl Since {
             if seen.contains_key(&key) {
                 continue;
             }
-            let since = self.seen.remove(&key).unwrap_or_else(|| {
+            let since = self.seen.get(&key).copied().unwrap_or_else(|| {
                 appeared.push(condition.clone());
                 now
             });
             seen.insert(key, since);
         }
-        let before = std::mem::replace(&mut self.seen, seen);
-        Changes { appeared, ended: before.into_keys().collect() }
+        let ended = self.seen.keys().filter(|key| !seen.contains_key(*key)).cloned().collect();
+        self.seen = Arc::new(seen);
+        Changes { appeared, ended }
+    }
+
+    /// The reason and object of each condition of the last update, and when it began. Nothing is copied.
+    pub fn seen(&self) -> Arc<HashMap<(Reason, String), Duration>> {
+        Arc::clone(&self.seen)
     }
 
     /// How long `condition` has been so at `now`.

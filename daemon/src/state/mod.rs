@@ -19,6 +19,7 @@ pub mod suppression;
 pub mod takeovers;
 #[cfg(test)]
 pub(crate) mod testing;
+pub mod timings;
 pub mod workers;
 
 use std::sync::Arc;
@@ -46,6 +47,7 @@ use crate::state::ports::PortView;
 use crate::state::protocols::Board;
 use crate::state::rates::Window;
 use crate::state::takeovers::Convergence;
+use crate::state::timings::Timings;
 use crate::state::workers::WorkerView;
 
 /// The site in force.
@@ -104,6 +106,8 @@ pub struct Observed {
     pub expiring: Vec<Expiry>,
     /// Why the API is not served to remote clients although the node file asks for it, if so.
     pub unserved: Option<String>,
+    /// The same for the metrics.
+    pub metrics_unserved: Option<String>,
     /// The ports and VLANs that this host has blocked, and the MACs that it has pinned.
     pub blocked: Vec<Condition>,
     /// What trunk probes have found.
@@ -183,12 +187,24 @@ pub struct Learning {
     pub rebuild: bool,
     /// Stations that were not learned.
     pub refused: u64,
+    /// MACs that were learned since the start.
+    pub learned: u64,
+    /// Moves since the start.
+    pub moved: u64,
 }
 
 impl Learning {
     /// Before its first turn.
     pub fn new(learner: Learner) -> Self {
-        Self { learner, released: Vec::new(), moves: Vec::new(), rebuild: false, refused: 0 }
+        Self {
+            learner,
+            released: Vec::new(),
+            moves: Vec::new(),
+            rebuild: false,
+            refused: 0,
+            learned: 0,
+            moved: 0,
+        }
     }
 }
 
@@ -230,6 +246,8 @@ pub struct Shared {
     pub protocols: Arc<Board>,
     /// What the API asks of it.
     pub suppression: Arc<Inbox<suppression::Request>>,
+    /// How long programming and takeovers have taken.
+    pub timings: Timings,
     /// The revision that all workers run.
     programmed: watch::Sender<Revision>,
 }
@@ -259,6 +277,7 @@ impl Shared {
             past_counts: Mutex::default(),
             protocols,
             suppression: Arc::default(),
+            timings: Timings::default(),
             programmed,
         }
     }

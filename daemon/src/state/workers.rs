@@ -148,6 +148,11 @@ impl WorkerView {
         (self.busy.load(Ordering::Relaxed), self.all.load(Ordering::Relaxed))
     }
 
+    /// The time spent on frames.
+    pub fn busy_time(&self) -> Duration {
+        ticks_as_time(self.busy.load(Ordering::Relaxed), self.ticks_per_second)
+    }
+
     /// The longest time between two polls so far.
     pub fn poll_gap_max(&self) -> Duration {
         ticks_as_time(self.gap_max.load(Ordering::Relaxed), self.ticks_per_second)

@@ -87,6 +87,9 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     if let Some(why) = &observed.unserved {
         add(Reason::ApiUnserved, HOST, why.clone());
     }
+    if let Some(why) = &observed.metrics_unserved {
+        add(Reason::MetricsUnserved, HOST, why.clone());
+    }
     if let Some(progress) = &view.rotation {
         add(Reason::CaRotation, HOST, progress.to_string());
     }

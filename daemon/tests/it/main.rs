@@ -25,6 +25,7 @@ mod kernel_interfaces;
 mod lifecycle;
 mod macs;
 mod metadata;
+mod metrics;
 mod node_reload;
 mod overlay;
 mod packets;

@@ -71,6 +71,8 @@ pub struct NodeFile {
     pub cluster: Option<ClusterListener>,
     /// Where remote clients of the API reach this host; `None`: nowhere.
     pub api: Option<SocketAddr>,
+    /// Where Prometheus scrapes this host; `None`: nowhere.
+    pub metrics: Option<SocketAddr>,
     /// What an interface may name that comes through the API.
     pub allow: Allow,
     /// The interfaces in the order of the text.
@@ -224,6 +226,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
         api.refuse_the_rest();
         listen
     });
+    let metrics = read_metrics(top, cluster.as_ref(), api);
     let allow = allow::read(top);
     let interfaces = read_interfaces(top, &mut claims);
     top.refuse_the_rest();
@@ -240,6 +243,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
         control_group,
         cluster,
         api,
+        metrics,
         allow,
         interfaces,
     }
@@ -282,6 +286,29 @@ fn read_cluster(top: &Fields<'_, '_>) -> Option<ClusterListener> {
     }
     let advertise = advertise.map_or_else(|| listen.to_string(), |at| at.value);
     Some(ClusterListener { listen, advertise })
+}
+
+fn read_metrics(
+    top: &Fields<'_, '_>,
+    cluster: Option<&ClusterListener>,
+    api: Option<SocketAddr>,
+) -> Option<SocketAddr> {
+    let section = top.table("metrics")?;
+    let listen = address(&section, "listen", "10.0.0.1:7480");
+    section.refuse_the_rest();
+    let listen = listen?;
+    // Whichever listener came first would keep the other out.
+    let collides = |other: SocketAddr| {
+        let is_wildcard = other.ip().is_unspecified() || listen.ip().is_unspecified();
+        other.port() == listen.port() && (is_wildcard || other.ip() == listen.ip())
+    };
+    for (key, other) in [("cluster", cluster.map(|cluster| cluster.listen)), ("api", api)] {
+        if other.is_some_and(collides) {
+            let message = format!("metrics.listen: {key}.listen has port {} too", listen.port());
+            section.error(section.span(), message, "give the metrics a port of their own");
+        }
+    }
+    Some(listen)
 }
 
 fn read_cores(top: &Fields<'_, '_>) -> Cores {

@@ -89,6 +89,7 @@ impl NodeFile {
             control_group,
             cluster,
             api,
+            metrics,
             allow: _,
             interfaces: _,
         } = self;
@@ -104,6 +105,7 @@ impl NodeFile {
             ("control.group", *control_group == started.control_group),
             ("cluster", *cluster == started.cluster),
             ("api", *api == started.api),
+            ("metrics", *metrics == started.metrics),
         ];
         keys.into_iter().filter(|(_, is_same)| !is_same).map(|(key, _)| key).collect()
     }

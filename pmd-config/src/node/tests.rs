@@ -52,6 +52,7 @@ fn an_empty_file_means_the_defaults() {
         control_group: None,
         cluster: None,
         api: None,
+        metrics: None,
         allow: Allow::default(),
         interfaces: Vec::new(),
     };
@@ -93,6 +94,16 @@ fn an_address_that_nobody_can_connect_to_is_refused_with_the_place() {
     refused(
         "[cluster]\nlisten = \"[::]:7400\"\nadvertise = \"gw-a\"\n",
         &[&format!("3:13 cluster.advertise: \"gw-a\" is not host:port; {advertise}")],
+    );
+}
+
+#[test]
+fn metrics_need_a_port_of_their_own() {
+    let file = good("metrics.listen = '127.0.0.1:7443'\napi.listen = '10.0.0.1:7443'");
+    assert_eq!(file.metrics, Some("127.0.0.1:7443".parse().unwrap()));
+    refused(
+        "[metrics]\nlisten = '0.0.0.0:7443'\n[api]\nlisten = '10.0.0.1:7443'",
+        &["1:2 metrics.listen: api.listen has port 7443 too; give the metrics a port of their own"],
     );
 }
 
@@ -282,7 +293,7 @@ fn an_unknown_key_is_refused_with_the_nearest_known_one() {
     refused(
         "eal_flags = \"-l 1\"",
         &[
-            "1:1 unknown key \"eal_flags\"; known here: allow, api, cluster, control, cores, idle_sleep, interfaces, memory, name, site, state, stations",
+            "1:1 unknown key \"eal_flags\"; known here: allow, api, cluster, control, cores, idle_sleep, interfaces, memory, metrics, name, site, state, stations",
         ],
     );
     refused(

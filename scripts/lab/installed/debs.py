@@ -52,6 +52,8 @@ def _install(report: Report, root: ScratchRoot, packages: Packages) -> None:
     root.install(*packages.files("sluice-cli", "sluice-witness"))
     dpdk = [name for name in root.versions() if name.startswith("librte")]
     report.check("the CLI and the witness bring no DPDK", not dpdk, dpdk)
+    shipped = root.run("ls", "/usr/share/sluice/monitoring", check=False).stdout.split()
+    report.check("they bring the alert rules and the dashboard", {"alerts.yml", "dashboard.json"} <= set(shipped), shipped)
     root.install(*packages.files("sluice"))
     report.check("installing enables no service", _enabled(root) == ["disabled", "disabled"], _enabled(root))
     made = root.run("stat", "--format=%U:%G %a", "/etc/sluice", "/run/sluice-vm").stdout.splitlines()

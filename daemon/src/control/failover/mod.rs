@@ -139,6 +139,9 @@ impl Control {
         let Some(takeover) = takeover.of_linked(&self.shared.site().topology) else { return };
         let gateway::Takeover { gateway, vids, from, had_failed, gap } = takeover;
         tracing::info!(%gateway, %vids, %from, had_failed, ?gap, "took over from another host");
+        let timings = &self.shared.timings;
+        let takeovers = if had_failed { &timings.after_failure } else { &timings.planned };
+        takeovers.note(gap);
         let takeover = Takeover { gateway, vids, from, had_failed, gap, at, outcome: None };
         self.shared.observed.lock().convergence.note(takeover);
     }

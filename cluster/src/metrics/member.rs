@@ -1,0 +1,260 @@
+//! The metrics of every member, a witness included: quorum, the other members, certificates.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bridge_model::replicated::{Member, MemberRole, Replicated};
+use bridge_model::types::Name;
+use cluster_raft::node::NodeStatus;
+
+use super::{Description, Scrape};
+use crate::host::{Cluster, SILENCE};
+
+type Family = super::Family<Sample>;
+
+/// Begins each scrape of a member.
+#[derive(Debug)]
+pub struct MemberMetrics {
+    cluster: Cluster,
+    /// Since 1970.
+    started: Duration,
+}
+
+impl MemberMetrics {
+    /// The metrics of a member that has just started.
+    pub fn new(cluster: Cluster) -> Self {
+        let started = Duration::from_millis((cluster.options().wall)().0);
+        Self { cluster, started }
+    }
+
+    /// A scrape with the families that every member has.
+    pub fn scrape(&self) -> Scrape {
+        let mut scrape = Scrape::new(&self.cluster.options().name);
+        scrape.add(FAMILIES, self.sample());
+        scrape
+    }
+
+    fn sample(&self) -> Sample {
+        let cluster = &self.cluster;
+        let (state, status) = (cluster.state(), cluster.status());
+        let own = state.members.get(status.node);
+        Sample {
+            version: cluster.options().version.clone(),
+            role: own.map_or(cluster.options().role, |member| member.role),
+            started: self.started,
+            revision: state.revision.0,
+            is_store_usable: cluster.trouble().is_none() && status.stopped.is_none(),
+            members: members(cluster, &state, &status),
+            heartbeat_gap_max: cluster.leases().map(|leases| leases.overview().held_up_max),
+            certificates: certificates(cluster),
+            status,
+        }
+    }
+}
+
+/// The families of [`MemberMetrics::scrape`].
+pub fn member_families() -> Vec<Description> {
+    FAMILIES.iter().map(|family| family.description).collect()
+}
+
+#[derive(Debug)]
+struct Sample {
+    version: String,
+    role: MemberRole,
+    started: Duration,
+    revision: u64,
+    is_store_usable: bool,
+    status: NodeStatus,
+    members: Vec<MemberSample>,
+    heartbeat_gap_max: Option<Duration>,
+    /// By usage.
+    certificates: BTreeMap<String, Certificate>,
+}
+
+impl Sample {
+    fn reachable_voters(&self) -> usize {
+        self.members.iter().filter(|member| member.is_voter && member.is_reachable).count()
+    }
+
+    fn quorum(&self) -> usize {
+        self.status.voters.len() / 2 + 1
+    }
+}
+
+#[derive(Debug)]
+struct MemberSample {
+    name: Name,
+    is_voter: bool,
+    is_reachable: bool,
+    is_drained: bool,
+    forwarded_vlans: Option<u32>,
+}
+
+/// The certificates of one usage.
+#[derive(Debug)]
+struct Certificate {
+    /// When the first of them expires, since 1970.
+    expiry: Duration,
+    is_expiring: bool,
+}
+
+/// A member that does not vote lists only the voters and itself, or the series of a site would grow with the
+/// square of its hosts.
+fn members(cluster: &Cluster, state: &Replicated, status: &NodeStatus) -> Vec<MemberSample> {
+    let reports = cluster.reports();
+    let votes = status.voters.contains(&status.node);
+    let sample = |member: &Member| {
+        let (is_self, is_voter) = (member.id == status.node, status.voters.contains(&member.id));
+        let heard = reports.get(&member.name);
+        let ages = [status.last_heard.get(&member.id).copied(), heard.map(|heard| heard.age)];
+        let is_reachable = is_self || ages.into_iter().flatten().any(|age| age < SILENCE);
+        let forwarded_vlans = if is_self {
+            cluster.own_report().forwarded
+        } else {
+            heard.filter(|_| is_reachable).and_then(|heard| heard.report.forwarded)
+        };
+        (votes || is_voter || is_self).then(|| MemberSample {
+            name: member.name.clone(),
+            is_voter,
+            is_reachable,
+            is_drained: state.drained.contains_key(&member.id),
+            forwarded_vlans,
+        })
+    };
+    state.members.iter().filter_map(sample).collect()
+}
+
+fn certificates(cluster: &Cluster) -> BTreeMap<String, Certificate> {
+    let expiring = cluster.expiring();
+    let mut by_usage = BTreeMap::new();
+    for certificate in cluster.credentials().certificates {
+        let seconds = certificate.expire_time.map_or(0, |time| time.seconds);
+        let expiry = Duration::from_secs(u64::try_from(seconds).unwrap_or_default());
+        let is_expiring = expiring.iter().any(|one| one.usage.word() == certificate.usage);
+        let first =
+            by_usage.entry(certificate.usage).or_insert(Certificate { expiry, is_expiring });
+        first.expiry = first.expiry.min(expiry);
+    }
+    by_usage
+}
+
+const fn role_word(role: MemberRole) -> &'static str {
+    match role {
+        MemberRole::Gateway => "gateway",
+        MemberRole::Witness => "witness",
+        MemberRole::Host => "host",
+    }
+}
+
+const FAMILIES: &[Family] = &[
+    Family::gauge(
+        "sluice_build_info",
+        &["version", "role"],
+        "Always 1. The role is `gateway`, `witness` or `host`.",
+        |sample, out| out.flag(&[sample.version.as_str(), role_word(sample.role)], true),
+    ),
+    Family::gauge(
+        "sluice_start_time_seconds",
+        &[],
+        "When the process started, in Unix time.",
+        |sample, out| out.seconds(&[], sample.started),
+    ),
+    Family::gauge(
+        "sluice_cluster_has_leader",
+        &[],
+        "1 if this member knows a leader.",
+        |sample, out| out.flag(&[], sample.status.leader.is_some()),
+    ),
+    Family::gauge(
+        "sluice_cluster_is_leader",
+        &[],
+        "1 if this member is the leader.",
+        |sample, out| out.flag(&[], sample.status.leader == Some(sample.status.node)),
+    ),
+    Family::gauge(
+        "sluice_cluster_term",
+        &[],
+        "The Raft term, which grows with each election.",
+        |sample, out| out.put(&[], sample.status.term),
+    ),
+    Family::gauge("sluice_cluster_voters", &[], "Members that vote.", |sample, out| {
+        out.put(&[], sample.status.voters.len())
+    }),
+    Family::gauge(
+        "sluice_cluster_voters_reachable",
+        &[],
+        "Voters that this member has heard in the last five seconds, itself included.",
+        |sample, out| out.put(&[], sample.reachable_voters()),
+    ),
+    Family::gauge(
+        "sluice_cluster_has_quorum",
+        &[],
+        "1 if a majority of the voters is reachable.",
+        |sample, out| out.flag(&[], sample.reachable_voters() >= sample.quorum()),
+    ),
+    Family::gauge(
+        "sluice_cluster_store_usable",
+        &[],
+        "0 while this member cannot use its store, or after it was removed from the cluster.",
+        |sample, out| out.flag(&[], sample.is_store_usable),
+    ),
+    Family::gauge(
+        "sluice_cluster_revision",
+        &[],
+        "The newest revision of the site that this member has.",
+        |sample, out| out.put(&[], sample.revision),
+    ),
+    Family::gauge(
+        "sluice_cluster_member_reachable",
+        &["member"],
+        "1 if the member was heard in the last five seconds. Voters list all members; others list the voters and themselves.",
+        |sample, out| {
+            sample
+                .members
+                .iter()
+                .try_for_each(|one| out.flag(&[one.name.as_str()], one.is_reachable))
+        },
+    ),
+    Family::gauge(
+        "sluice_cluster_member_drained",
+        &["member"],
+        "1 if the member is drained.",
+        |sample, out| {
+            sample.members.iter().try_for_each(|one| out.flag(&[one.name.as_str()], one.is_drained))
+        },
+    ),
+    Family::gauge(
+        "sluice_cluster_member_vlans_forwarded",
+        &["member"],
+        "VLAN links that the member says it forwards. Absent for a witness and for a member that is not reachable.",
+        |sample, out| {
+            sample.members.iter().try_for_each(|one| {
+                one.forwarded_vlans.map_or(Ok(()), |vlans| out.put(&[one.name.as_str()], vlans))
+            })
+        },
+    ),
+    Family::gauge(
+        "sluice_heartbeat_gap_max_seconds",
+        &[],
+        "The longest pause of this member's heartbeat thread since it started. Absent on a standalone host.",
+        |sample, out| sample.heartbeat_gap_max.map_or(Ok(()), |gap| out.seconds(&[], gap)),
+    ),
+    Family::gauge(
+        "sluice_certificate_expiry_timestamp_seconds",
+        &["usage"],
+        "When the first certificate of this usage expires, in Unix time: `member`, `api`, `peer-ca`, `client-ca` or `operator`.",
+        |sample, out| {
+            let mut all = sample.certificates.iter();
+            all.try_for_each(|(usage, one)| out.seconds(&[usage.as_str()], one.expiry))
+        },
+    ),
+    Family::gauge(
+        "sluice_certificate_expiring",
+        &["usage"],
+        "1 if a certificate of this usage has expired, or is in the last quarter of its lifetime and at most a year from its end.",
+        |sample, out| {
+            let mut all = sample.certificates.iter();
+            all.try_for_each(|(usage, one)| out.flag(&[usage.as_str()], one.is_expiring))
+        },
+    ),
+];

@@ -1,0 +1,58 @@
+//! The metrics of a host that forwards. Those of the cluster, and the listener, are in [`cluster::metrics`].
+//!
+//! Each file has a sample, which copies from the shared state, and the families that read it. A scrape asks no
+//! driver, walks no MAC table and derives no condition. Its only loops under a lock are under the learner's, which
+//! they give up after each step if another thread waits.
+
+mod conditions;
+mod host;
+mod links;
+mod macs;
+mod ports;
+#[cfg(test)]
+mod tests;
+mod vlans;
+
+use std::net::SocketAddr;
+use std::sync::Arc;
+
+use bridge_model::topology::VlanSet;
+use cluster::host::Cluster;
+use cluster::metrics::{MemberMetrics, Scrape, Source};
+
+use crate::state::Shared;
+
+/// Serves `/metrics` at `address` until it is dropped.
+pub async fn serve(address: SocketAddr, shared: Arc<Shared>, cluster: Cluster) {
+    let source = HostMetrics { shared, member: MemberMetrics::new(cluster) };
+    cluster::metrics::serve(address, Arc::new(source)).await;
+}
+
+struct HostMetrics {
+    shared: Arc<Shared>,
+    member: MemberMetrics,
+}
+
+impl Source for HostMetrics {
+    fn scrape(&self, vlans: &VlanSet) -> Scrape {
+        let mut scrape = self.member.scrape();
+        add_host(&mut scrape, &self.shared, vlans);
+        scrape
+    }
+
+    fn note_unserved(&self, why: Option<String>) {
+        self.shared.observed.lock().metrics_unserved = why;
+    }
+}
+
+fn add_host(scrape: &mut Scrape, shared: &Shared, requested: &VlanSet) {
+    let site = shared.site();
+    let ports = ports::Sample::take(shared, &site);
+    let vlans = vlans::Sample::take(shared, &site, &ports.bound, requested);
+    scrape.add(host::FAMILIES, host::Sample::take(shared));
+    scrape.add(conditions::FAMILIES, conditions::Sample::take(shared));
+    scrape.add(ports::FAMILIES, ports);
+    scrape.add(links::FAMILIES, links::Sample::take(shared, &site));
+    scrape.add(macs::FAMILIES, macs::Sample::take(shared, &site));
+    scrape.add(vlans::FAMILIES, vlans);
+}
