@@ -10,8 +10,9 @@ from .netns import LabError, run, run_ahead, wait_until
 class Witness:
     """One `sluice-witness` in a namespace of its own, on the management network."""
 
-    def __init__(self, lab, management, name, number):
+    def __init__(self, lab, management, name, number, options=()):
         self.lab = lab
+        self.options = options
         self.name = name
         self.space = lab.namespace(name)
         self.address = management.attach(name, number, self.space)
@@ -27,7 +28,7 @@ class Witness:
             self.process = self.lab.spawn(
                 self.space, os.environ["SLUICE_WITNESS"], "--name", self.name, "--state",
                 self.lab.path(self.name), "--listen", f"{self.address}:{PEERS}", "--socket", self.socket,
-                stdin=subprocess.DEVNULL, stdout=output, stderr=output)
+                *self.options, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
         run_ahead(self.process.pid)
         if not wait_until(lambda: os.path.exists(self.socket), 20):
             raise LabError("the witness does not start")

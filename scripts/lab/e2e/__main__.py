@@ -46,6 +46,7 @@ BRIDGE = {
 OPERATE = {
     "operate_trace": (),
     "operate_site": (),
+    "operate_metrics": ("prometheus",),
 }
 PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE)}
 # Only when they are named.
