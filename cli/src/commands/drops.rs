@@ -3,7 +3,9 @@
 use std::fmt::Write as _;
 use std::io::Write;
 
-use proto::v1::{Accounting, AccountingLine, Drop, GetAccountingRequest, ListDropsRequest};
+use proto::v1::{
+    Accounting, AccountingLine, Drop, GetAccountingRequest, ListDropsRequest, UnknownVlan,
+};
 use serde::Serialize;
 
 use super::hosts::{self, Body, View};
@@ -12,6 +14,9 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Colour, Format, Output, Table, Tone, grouped, rate};
+
+/// The most unknown VLANs of one trunk that `-o table` lists.
+const VLANS_SHOWN: usize = 20;
 
 /// What `drops` shows.
 #[derive(Debug, Serialize)]
@@ -116,6 +121,7 @@ fn detail(drop: &Drop, wide: bool, text: &mut String) {
     if wide {
         _ = writeln!(text, "    why     {}", drop.meaning);
     }
+    unknown_vlans(&drop.unknown_vlans, if wide { usize::MAX } else { VLANS_SHOWN }, text);
     if let Some(sample) = &drop.sample {
         _ = write!(text, "    sample  {}   ({} bytes", sample.summary, sample.frame_length);
         if !sample.interface.is_empty() {
@@ -124,6 +130,19 @@ fn detail(drop: &Drop, wide: bool, text: &mut String) {
         text.push_str(")\n");
     }
     _ = writeln!(text, "    do      {}", drop.remedy);
+}
+
+fn unknown_vlans(vlans: &[UnknownVlan], most: usize, text: &mut String) {
+    let (shown, rest) = vlans.split_at(vlans.len().min(most));
+    let width = shown.iter().map(|vlan| vlan.frames.to_string().len()).max().unwrap_or_default();
+    for UnknownVlan { vid, frames, stacked } in shown {
+        let unit = if *frames == 1 { "frame" } else { "frames" };
+        let inner = if *stacked { "   (outer VID; the pair of tags is unknown)" } else { "" };
+        _ = writeln!(text, "    vlan    {vid:<4}  {frames:>width$} {unit}{inner}");
+    }
+    if !rest.is_empty() {
+        _ = writeln!(text, "    vlan    and {} more: -o wide lists all", rest.len());
+    }
 }
 
 /// The identity in one line. Copies made for flooding are neither received nor originated, and stand

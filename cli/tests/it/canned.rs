@@ -431,6 +431,9 @@ pub(crate) fn drops() -> Vec<Drop> {
                 summary: "an ARP request".to_owned(),
                 interface: "eth1".to_owned(),
             }),
+            unknown_vlans: [(300, 1200, false), (30, 4, true)]
+                .map(|(vid, frames, stacked)| UnknownVlan { vid, frames, stacked })
+                .to_vec(),
         },
         Drop {
             reason: "hairpin".to_owned(),

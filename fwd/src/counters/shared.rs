@@ -89,6 +89,8 @@ pub struct WorkerCounters {
     pub(super) ports: Box<[PortBlock]>,
     pub(super) vids: Box<[VidBlock]>,
     pub(super) storms: Box<[StormBlock]>,
+    /// As `vids`: frames that were dropped as `vlan_unknown`.
+    pub(super) unknown: Box<[Counter]>,
     /// By port slot: a bit per drop reason whose next frame is to be sampled.
     pub(super) armed: Box<[AtomicU64]>,
 }
@@ -122,6 +124,7 @@ impl WorkerCounters {
             ports: (0..ports).map(|_| PortBlock::default()).collect(),
             vids: (0..vids).map(|_| VidBlock::default()).collect(),
             storms: (0..vids).map(|_| StormBlock::default()).collect(),
+            unknown: (0..vids).map(|_| Counter::default()).collect(),
             armed: (0..ports).map(|_| AtomicU64::new(u64::MAX)).collect(),
         }
     }
@@ -179,6 +182,7 @@ impl WorkerCounters {
             tx: Traffic { frames: vid.tx_frames.get(), octets: vid.tx_octets.get() },
             storm_rx: storm[StormWay::In as usize].get(),
             storm_tx: storm[StormWay::Out as usize].get(),
+            unknown: self.unknown.get(index).map_or(0, Counter::get),
         })
     }
 

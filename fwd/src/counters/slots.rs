@@ -45,7 +45,7 @@ impl TrunkBlock {
 pub struct CounterLayout {
     /// Port slots, 2..=65535, the first of which is nobody's; each takes about 600 octets per worker.
     pub ports: u16,
-    /// Trunks with per-VID counters, 1..; each takes 192 KiB per worker.
+    /// Trunks with per-VID counters, 1..; each takes 224 KiB per worker.
     pub trunks: u16,
 }
 

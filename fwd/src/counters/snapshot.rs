@@ -59,6 +59,8 @@ pub struct VidSnapshot {
     pub storm_rx: u64,
     /// Frames that were to leave and that storm control refused.
     pub storm_tx: u64,
+    /// Frames that came in with this outer VID and were dropped as `vlan_unknown`.
+    pub unknown: u64,
 }
 
 impl AddAssign for VidSnapshot {
@@ -69,6 +71,7 @@ impl AddAssign for VidSnapshot {
         self.tx.octets += other.tx.octets;
         self.storm_rx += other.storm_rx;
         self.storm_tx += other.storm_tx;
+        self.unknown += other.unknown;
     }
 }
 

@@ -190,6 +190,13 @@ impl CounterWriter {
         }
     }
 
+    /// Counts a frame of a VID that its trunk does not carry.
+    pub(crate) fn unknown_vid(&self, index: u32) {
+        if let Some(unknown) = self.shared.unknown.get(index as usize) {
+            unknown.add(1);
+        }
+    }
+
     #[inline]
     fn vid(&self, index: u32) -> Option<&VidBlock> {
         self.shared.vids.get(index as usize)

@@ -126,7 +126,7 @@ impl Image {
             .collect::<Result<Box<[_]>, _>>()?;
         let lag_members = builder.lags.close(&mut interfaces);
         let transits = builder.transits(&mut interfaces, parts.slots)?;
-        let absent = builder.absent();
+        let (absent, vid_bases) = (builder.absent(), builder.vid_bases());
         let reserved = tables.underlay.reserved.as_ref();
         let reserved = reserved.map(|table| builder.reserved(table)).transpose()?.map(Box::new);
         let underlay = UnderlayImage::build(
@@ -163,6 +163,7 @@ impl Image {
             underlay,
             stacks: builder.stacks.into(),
             storms_of_ports,
+            vid_bases,
             storms: builder.storms.into(),
             fid_rules: tables
                 .fids
@@ -219,6 +220,14 @@ impl Builder<'_> {
             });
         }
         Ok(())
+    }
+
+    fn vid_bases(&self) -> Box<[(PortSlot, u32)]> {
+        let trunks = self
+            .ports
+            .iter()
+            .filter(|port| port.vid_base != 0 && port.slot != PortSlot::UNATTRIBUTED);
+        trunks.map(|port| (port.slot, port.vid_base)).collect()
     }
 
     fn port_limits(&self) -> Box<[(PortSlot, MacLimit)]> {

@@ -79,6 +79,8 @@ pub struct Image {
     pub(crate) storms: Box<[StormImage]>,
     /// By [`PortSlot`] the index in `storms`: for what is flooded out of a port.
     storms_of_ports: Box<[u16]>,
+    /// The trunks that have counters for each VID, with the index of that of VID 0.
+    pub(crate) vid_bases: Box<[(PortSlot, u32)]>,
     fid_rules: Box<[FidRules]>,
     port_limits: Box<[(PortSlot, MacLimit)]>,
 }

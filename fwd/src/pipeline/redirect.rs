@@ -61,6 +61,10 @@ impl<F: Frame> Egress<F> {
         if image.has_passing {
             self.tell_dropped(image, &frame, (reason, parsed), ingress.interface);
         }
-        self.drop(io, frame, reason, ingress.origin(shape));
+        let origin = ingress.origin(shape);
+        if reason == DropReason::VlanUnknown {
+            self.count_unknown_vlan(image, &frame, origin.port);
+        }
+        self.drop(io, frame, reason, origin);
     }
 }

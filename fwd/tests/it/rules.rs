@@ -296,6 +296,21 @@ fn frames_are_counted_for_their_port_and_vid() {
 }
 
 #[test]
+fn each_unknown_vlan_is_counted_for_its_trunk() {
+    let mut bench = bench_of(&SITE.replace(", transit: true", ""));
+    let priority = 5 << 13;
+    for tci in [300, 300 + priority, 10, 4094] {
+        bench.frame(NOW, T0, &frame(BROADCAST, BOB, Some(tci)));
+    }
+    bench.frame(NOW, T1, &frame(BROADCAST, BOB, Some(300)));
+    let unknown = |trunk: &str| {
+        let block = bench.slots.find_trunk(&name(trunk)).unwrap();
+        [10, 300, 4094].map(|raw| bench.counters.vid(block, vid(raw)).unknown)
+    };
+    assert_eq!((unknown("t0"), unknown("t1")), ([0, 2, 1], [0, 1, 0]));
+}
+
+#[test]
 fn a_station_that_keeps_talking_stays_and_a_silent_one_goes_after_the_ageing_time() {
     let mut bench = bench_of(&SITE.replace("name: web}]", "name: web, ageing: 10s}]"));
     let ms = Duration::from_millis;

@@ -1,14 +1,17 @@
 //! Why frames were dropped, with an example of each kind.
 
+use std::cmp::Reverse;
+
 use bridge_model::catalog::reason::{DropReason, Severity};
-use bridge_model::topology::Topology;
-use fwd::counters::PortSlot;
+use bridge_model::topology::{Topology, VlanSet};
+use bridge_model::types::{Name, VlanId};
+use fwd::counters::{Owner, PortSlot};
 use proto::failure::Failure;
 use proto::{field, v1};
 use wire;
 
 use super::timestamp;
-use crate::state::{Observed, Shared};
+use crate::state::{Observed, Shared, SiteView};
 use crate::status::owner_text;
 
 const fn badness(severity: Severity) -> u8 {
@@ -50,6 +53,27 @@ fn drop_line(
     }
 }
 
+/// The VLANs of which `trunk` has dropped frames as `vlan_unknown`, most frames first.
+fn unknown_vlans(shared: &Shared, site: &SiteView, trunk: &Name) -> Vec<v1::UnknownVlan> {
+    let Some(block) = site.slots.find_trunk(trunk) else { return Vec::new() };
+    let gateway = site.topology.trunks.get(trunk).map(|trunk| &trunk.gateway_bridge);
+    let links = gateway.into_iter().flat_map(|gateway| site.topology.links_of(gateway));
+    let stacked: VlanSet =
+        links.filter_map(|link| link.key.inner_vid.and(Some(link.key.vid))).collect();
+    let count = |vid: VlanId| {
+        let frames: u64 =
+            shared.workers.iter().map(|one| one.counters.vid(block, vid).unknown).sum();
+        (frames > 0).then(|| v1::UnknownVlan {
+            vid: vid.get().into(),
+            frames,
+            stacked: stacked.contains(vid),
+        })
+    };
+    let mut vlans: Vec<_> = VlanId::all().filter_map(count).collect();
+    vlans.sort_by_key(|vlan| Reverse(vlan.frames));
+    vlans
+}
+
 /// Whether the site has a port of this name, here or on another host.
 fn is_port(topology: &Topology, name: &str) -> bool {
     let name = name.rsplit('/').next().unwrap_or(name);
@@ -87,6 +111,9 @@ pub(super) fn drops(
             let mut line = drop_line(shared, &observed, (slot, reason));
             line.port.clone_from(&name);
             line.frames = frames;
+            if let (DropReason::VlanUnknown, Owner::Port(trunk)) = (reason, owner) {
+                line.unknown_vlans = unknown_vlans(shared, &site, trunk);
+            }
             line.frames_per_second = observed.window.per_second(|r| r.total.drops(slot, reason));
             lines.push((reason, line));
         }

@@ -3,11 +3,13 @@
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
 use rtrb::Producer;
+use wire::ethernet::Header;
 
 use super::{Bin, Egress, Origin, Queue};
-use crate::counters::{CounterWriter, Note};
+use crate::counters::{CounterWriter, Note, PortSlot};
 use crate::events::{self, DropSample};
 use crate::frame::{BURST, Frame, FrameBurst, Io};
+use crate::image::Image;
 
 /// How often a device is asked again that took some of the frames but not all.
 const RETRIES: usize = 3;
@@ -34,6 +36,17 @@ impl<F: Frame> Egress<F> {
     ) {
         if self.counters.dropped(origin.port, reason) {
             sample(&mut self.counters, &mut self.samples, frame, reason, origin);
+        }
+    }
+
+    /// Counts a frame that is dropped as `vlan_unknown` for its outer VID. The tag is read again here, so that
+    /// classification need not keep it.
+    #[inline(never)]
+    pub(in crate::pipeline) fn count_unknown_vlan(&self, image: &Image, frame: &F, port: PortSlot) {
+        if let Some((_, base)) = image.vid_bases.iter().find(|(trunk, _)| *trunk == port)
+            && let Ok(Header { outer: Some(tag), .. }) = Header::parse(frame.bytes())
+        {
+            self.counters.unknown_vid(base | u32::from(tag.vid_raw()));
         }
     }
 
