@@ -14,7 +14,7 @@ pub struct Octets(pub u64);
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum ParseOctetsError {
     /// A number alone.
-    #[error("{text:?} has no unit: write \"{text}MiB\" or \"{text}GiB\"")]
+    #[error("\"{text}\" has no unit: write \"{text}MiB\" or \"{text}GiB\"")]
     NoUnit {
         /// What was read.
         text: String,

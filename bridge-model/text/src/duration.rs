@@ -1,5 +1,6 @@
-//! Durations as people write them.
+//! Durations as people write and read them.
 
+use std::fmt;
 use std::time::Duration;
 
 use super::{Decimal, Quoted};
@@ -78,6 +79,40 @@ fn sum(mut rest: &str) -> Option<u128> {
     }
 }
 
+/// Displays a measured time for a log or a message: up to a minute in three digits (`250us`, `20.1ms`, `1.25s`), then
+/// in two units (`12m5s`, `3d4h`).
+#[derive(Clone, Copy, Debug)]
+pub struct Readable(pub Duration);
+
+impl fmt::Display for Readable {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let micros = self.0.as_micros();
+        let step = 10_u128.pow(micros.checked_ilog10().unwrap_or(0).saturating_sub(2));
+        let micros = (micros + step / 2) / step * step;
+        let seconds = self.0.as_secs().max(60);
+        let (minutes, hours) = (seconds / 60, seconds / 3600);
+        match micros {
+            0 => f.write_str("0s"),
+            1..1000 => write!(f, "{micros}us"),
+            1000..1_000_000 => thousandths(f, micros, "ms"),
+            1_000_000..60_000_000 => thousandths(f, micros / 1000, "s"),
+            _ if hours == 0 => two_units(f, (minutes, 'm'), (seconds % 60, 's')),
+            _ if hours < 24 => two_units(f, (hours, 'h'), (minutes % 60, 'm')),
+            _ => two_units(f, (hours / 24, 'd'), (hours % 24, 'h')),
+        }
+    }
+}
+
+fn thousandths(f: &mut fmt::Formatter<'_>, count: u128, unit: &str) -> fmt::Result {
+    let number = format!("{}.{:03}", count / 1000, count % 1000);
+    write!(f, "{}{unit}", number.trim_end_matches('0').trim_end_matches('.'))
+}
+
+fn two_units(f: &mut fmt::Formatter<'_>, large: (u64, char), small: (u64, char)) -> fmt::Result {
+    write!(f, "{}{}", large.0, large.1)?;
+    if small.0 > 0 { write!(f, "{}{}", small.0, small.1) } else { Ok(()) }
+}
+
 #[cfg(test)]
 mod tests {
     use super::*;
@@ -104,6 +139,25 @@ mod tests {
                 Ok(Duration::from_secs(5400)),
                 "{text}"
             );
+        }
+    }
+
+    #[test]
+    fn a_measured_time_is_shown_in_three_digits_or_two_units() {
+        for (nanos, shown) in [
+            (0, "0s"),
+            (250_400, "250us"),
+            (1_004_000, "1ms"),
+            (20_098_613, "20.1ms"),
+            (100_000_000, "100ms"),
+            (999_600_000, "1s"),
+            (1_254_000_000, "1.25s"),
+            (59_990_000_000, "1m"),
+            (725 * SECOND, "12m5s"),
+            (3600 * SECOND, "1h"),
+            (76 * 3600 * SECOND, "3d4h"),
+        ] {
+            assert_eq!(Readable(Duration::from_nanos(nanos)).to_string(), shown);
         }
     }
 

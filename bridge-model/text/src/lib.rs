@@ -11,7 +11,7 @@ mod spelling;
 use std::fmt;
 
 pub use decode::{NotText, decode};
-pub use duration::{BareNumber, InvalidDuration, parse_duration};
+pub use duration::{BareNumber, InvalidDuration, Readable, parse_duration};
 pub use excerpt::Excerpt;
 pub use hex::{InvalidHex, parse_hex};
 pub use spelling::{Decimal, is_keyword, parse_bool, parse_number};

@@ -12,6 +12,7 @@ use axum::body::{Body, Bytes, HttpBody};
 use axum::http::header::{AUTHORIZATION, CONTENT_TYPE, HeaderValue};
 use axum::http::{Extensions, HeaderMap, Method, Request, Response};
 use bridge_model::replicated::{ApiRole, Replicated, TokenDigest};
+use bridge_model::text::Quoted;
 use futures_util::future::BoxFuture;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
@@ -132,9 +133,10 @@ impl Authenticator {
         let (now, state) = ((self.wall)(), (self.state)());
         match state.tokens.api_role(digest, now) {
             // Such a caller would be taken for somebody on the local socket in the history.
-            Ok((name, _)) if name.starts_with("local:") => {
-                Err(unknown(format!("the token has the name {name:?}, which no token may have")))
-            }
+            Ok((name, _)) if name.starts_with("local:") => Err(unknown(format!(
+                "the token has the name {}, which no token may have",
+                Quoted(name)
+            ))),
             Ok((name, role)) => Ok((name.to_owned(), role)),
             Err(error) => {
                 let known = state.tokens.iter().find(|token| token.digest == digest);

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bridge_model::replicated::WallTime;
+use bridge_model::text::Quoted;
 use bridge_model::types::Name;
 
 use super::{identity, pki, written};
@@ -121,7 +122,7 @@ fn warning(held: &InUse, host: &Name, renewal: Renewal, now: WallTime) -> Expiry
         Usage::Server => format!("the API certificate of {host}"),
         Usage::PeerCa => "the CA for members".to_owned(),
         Usage::ClientCa => "the CA for API clients".to_owned(),
-        Usage::Operator => format!("your certificate {:?}", held.subject),
+        Usage::Operator => format!("your certificate {}", Quoted(&held.subject)),
     };
     let end = written(held.not_after);
     let date = end.split_once('T').map_or(end.as_str(), |(date, _)| date);

@@ -6,6 +6,7 @@ use std::fmt;
 use std::net::IpAddr;
 
 use bridge_model::replicated::{ApiRole, CaId, ClusterId, NodeId, WallTime};
+use bridge_model::text::Quoted;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 use sha2::{Digest as _, Sha256};
@@ -95,10 +96,10 @@ pub enum BadIdentity {
     ExtraName(String),
     #[error("it lacks the DNS name {MEMBER_DNS_NAME}")]
     NoDnsName,
-    #[error("its URI {0:?} is not of the form {1}")]
+    #[error("its URI {} is not of the form {}", Quoted(.0), .1)]
     BadUri(String, &'static str),
     #[error(
-        "the name {0:?} is not 1 to {CLIENT_NAME_LIMIT} letters, digits, dots, hyphens, underscores and at signs"
+        "the name {} is not 1 to {CLIENT_NAME_LIMIT} letters, digits, dots, hyphens, underscores and at signs", Quoted(.0)
     )]
     BadName(String),
     #[error("its validity ends before 1970 or cannot be represented")]

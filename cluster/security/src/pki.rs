@@ -13,6 +13,7 @@ use std::time::Duration;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use bridge_model::replicated::{ClusterId, Replacement, Rotation, WallTime};
+use bridge_model::text::Quoted;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 use rand::RngCore as _;
@@ -102,7 +103,7 @@ pub enum PkiError {
     BadKey(String),
     #[error("there is no certificate in the PEM text: {0}")]
     BadPem(String),
-    #[error("{0:?} is neither a DNS name nor an IP address")]
+    #[error("{} is neither a DNS name nor an IP address", Quoted(.0))]
     BadHost(String),
     #[error("a certificate for a server needs at least one name or address")]
     NoHost,

@@ -153,13 +153,14 @@ pub fn explained(error: &Error) -> String {
         Error::InvalidMessage(_) => {
             "it does not speak TLS: is one side configured without it?".to_owned()
         }
-        Error::PeerIncompatible(why) => {
-            format!("it does not support TLS 1.3, which is required: {why:?}")
+        Error::PeerIncompatible(_) => {
+            "it does not support TLS 1.3, which is required, or shares no cipher suite, key exchange or signature scheme with this side".to_owned()
         }
         Error::InvalidCertificate(why) => explained_certificate(why),
         Error::AlertReceived(alert) => format!(
-            "the other side closed the connection with {alert:?}: its log says why; usually it \
-             does not accept this side's certificate"
+            "the other side closed the connection with the TLS alert {}: its log says why; \
+             usually it does not accept this side's certificate",
+            alert.as_str().map_or_else(|| u8::from(*alert).to_string(), str::to_owned)
         ),
         other => other.to_string(),
     }

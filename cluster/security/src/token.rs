@@ -10,6 +10,7 @@ use std::fmt;
 use base64::Engine as _;
 use base64::engine::general_purpose::URL_SAFE_NO_PAD;
 use bridge_model::replicated::TokenDigest;
+use bridge_model::text::Quoted;
 use rand::RngCore as _;
 use sha2::{Digest as _, Sha256};
 use zeroize::Zeroizing;
@@ -36,7 +37,7 @@ const TEXT_LIMIT: usize = 8 * 1024;
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[expect(missing_docs, reason = "each says it in its message")]
 pub enum TokenError {
-    #[error("it does not begin with {0:?}: it may be a token of another kind")]
+    #[error("it does not begin with \"{0}\": it may be a token of another kind")]
     Prefix(&'static str),
     #[error("it has invalid characters (at character {0}): was it copied with line breaks?")]
     Characters(usize),
@@ -50,7 +51,7 @@ pub enum TokenError {
     Version(u8),
     #[error("it has {0} addresses, and must have 1 to {ADDRESS_LIMIT}")]
     AddressCount(usize),
-    #[error("the address {0:?} is not of the form host:port")]
+    #[error("the address {} is not of the form host:port", Quoted(.0))]
     Address(String),
 }
 

@@ -15,6 +15,7 @@ use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
 use axum::routing::{get, post};
+use bridge_model::text::Quoted;
 use bridge_model::topology::Kind;
 use cluster_security::authenticate::read_to_end;
 use cluster_security::json::{error, error_body, response};
@@ -220,7 +221,10 @@ fn kind(collection: &str) -> Result<i32, Status> {
     let kind = Kind::from_collection(collection).ok_or_else(|| {
         let known: Vec<_> = Kind::ALL.iter().map(|kind| kind.collection()).collect();
         let known = known.join(", ");
-        Status::not_found(format!("{collection:?} is not a collection: expected one of {known}"))
+        Status::not_found(format!(
+            "{} is not a collection: expected one of {known}",
+            Quoted(collection)
+        ))
     })?;
     Ok(i32::from(match kind {
         Kind::Host => R::Host,
@@ -291,7 +295,7 @@ async fn create(
     let is_elsewhere = !resource.name.is_empty()
         && resource.name.split_once('/').is_none_or(|(found, _)| found != collection);
     if is_elsewhere {
-        let why = format!("{:?} does not belong in {collection}", resource.name);
+        let why = format!("{} does not belong in {collection}", Quoted(&resource.name));
         return Err(bad("resource.name", &why).into());
     }
     let request = v1::CreateResourceRequest {
@@ -315,7 +319,7 @@ async fn update(
     let mut resource: v1::Resource = body(&octets)?;
     let name = format!("{collection}/{id}");
     if !resource.name.is_empty() && resource.name != name {
-        let why = format!("{:?}, but the path says {name}", resource.name);
+        let why = format!("{}, but the path says {name}", Quoted(&resource.name));
         return Err(bad("resource.name", &why).into());
     }
     resource.name = name;

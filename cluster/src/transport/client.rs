@@ -9,6 +9,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::ClusterId;
+use bridge_model::text::{Quoted, Readable};
 use cluster_raft::transport::{CallError, Callee, MESSAGE_OCTETS, Transport};
 use cluster_security::identity::MemberIdentity;
 use cluster_security::reload::Material;
@@ -40,7 +41,7 @@ const CHANNEL_LIMIT: usize = 8192;
 pub(crate) fn channel(address: &str, config: Arc<ClientConfig>) -> Result<Channel, String> {
     // The scheme is for HTTP; whether it is TLS is decided by the connector.
     let endpoint = Endpoint::from_shared(format!("http://{address}"))
-        .map_err(|_| format!("{address:?} is not of the form host:port"))?
+        .map_err(|_| format!("{} is not of the form host:port", Quoted(address)))?
         .http2_keep_alive_interval(KEEP_ALIVE.0)
         .keep_alive_timeout(KEEP_ALIVE.1)
         .keep_alive_while_idle(true);
@@ -143,7 +144,8 @@ impl Transport for GrpcTransport {
             .max_decoding_message_size(MESSAGE_OCTETS)
             .max_encoding_message_size(MESSAGE_OCTETS);
         let answer = tokio::time::timeout(limit, client.call(request)).await;
-        let answer = answer.map_err(|_| unreachable(format!("no answer in {limit:?}")))?;
+        let answer =
+            answer.map_err(|_| unreachable(format!("no answer in {}", Readable(limit))))?;
         answer.map(tonic::Response::into_inner).map_err(|status| {
             if matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) {
                 // The connection may be older than this member's certificate: the next one is made with the

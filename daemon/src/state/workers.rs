@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use bridge_model::text::Readable;
 use bridge_model::types::{Epoch, Revision};
 use fwd::counters::WorkerCounters;
 use fwd_worker::{Heartbeat, Observation, Stalls};
@@ -108,7 +109,7 @@ impl WorkerView {
         tracing::info!(
             worker = self.index,
             cpu = self.cpu,
-            longest = ?self.poll_gap_max(),
+            longest = %Readable(self.poll_gap_max()),
             other_program = stalls.preempted,
             new_tables = stalls.changed,
             driver = stalls.driver,

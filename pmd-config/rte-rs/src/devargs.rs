@@ -30,7 +30,7 @@ pub enum MacSource {
 pub enum InvalidSpec {
     /// The syntax of arguments has no escapes.
     #[error(
-        "{what} {value:?} cannot be given to DPDK: no comma, equals sign, blank or NUL, not empty"
+        "{what} \"{}\" cannot be given to DPDK: no comma, equals sign, blank or NUL, not empty", .value.escape_debug()
     )]
     Character {
         /// What the value is.
@@ -39,7 +39,7 @@ pub enum InvalidSpec {
         value: String,
     },
     /// Longer than DPDK or the kernel takes.
-    #[error("{what} {value:?} is too long: at most {limit} bytes")]
+    #[error("{what} \"{}\" is too long: at most {limit} bytes", .value.escape_debug())]
     Length {
         /// What the value is.
         what: &'static str,

@@ -81,7 +81,7 @@ pub enum EalError {
     )]
     AlreadyStarted,
     /// A name that DPDK cannot take.
-    #[error("{value:?} cannot be a file prefix: expected letters, digits, `-`, `_` and `.`")]
+    #[error("\"{}\" cannot be a file prefix: expected letters, digits, `-`, `_` and `.`", .value.escape_debug())]
     FilePrefix {
         /// The refused prefix.
         value: String,

@@ -21,7 +21,7 @@ pub enum LinkState {
 
 /// The kernel has no interface of this name here.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
-#[error("no kernel interface {name:?} in this network namespace ({errno}): see `ip link`")]
+#[error("no kernel interface \"{}\" in this network namespace ({errno}): see `ip link`", .name.escape_debug())]
 pub struct UnknownInterface {
     /// The name asked for.
     pub name: String,

@@ -29,7 +29,7 @@ pub struct PoolOptions {
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum PoolError {
     /// The name cannot be given to DPDK.
-    #[error("{name:?} cannot name a pool: expected 1 to 25 bytes without NUL")]
+    #[error("\"{}\" cannot name a pool: expected 1 to 25 bytes without NUL", .name.escape_debug())]
     Name {
         /// The refused name.
         name: String,
@@ -41,7 +41,7 @@ pub enum PoolError {
         data_room: u16,
     },
     /// DPDK refused, mostly for want of memory.
-    #[error("cannot make pool {name:?} of {mbufs} buffers, {mebibytes} MiB ({errno}): {diagnosis}")]
+    #[error("cannot make pool \"{}\" of {mbufs} buffers, {mebibytes} MiB ({errno}): {diagnosis}", .name.escape_debug())]
     Create {
         /// The pool.
         name: String,

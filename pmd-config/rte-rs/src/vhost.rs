@@ -88,7 +88,7 @@ pub enum VhostError {
         socket: PathBuf,
     },
     /// The owner or the group does not exist.
-    #[error("this host has no {what} {name:?}")]
+    #[error("this host has no {what} \"{}\"", .name.escape_debug())]
     UnknownName {
         /// `user` or `group`.
         what: &'static str,

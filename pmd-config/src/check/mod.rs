@@ -16,6 +16,7 @@ mod tests;
 use std::fmt;
 use std::path::Path;
 
+use bridge_model::text::Quoted;
 use serde::Serialize;
 
 use crate::amount::Octets;
@@ -244,7 +245,7 @@ fn name(node: &NodeFile, host: &Host, findings: &mut Findings) -> Option<ObjectN
     if name.is_err() {
         findings.fail(
             "name",
-            format!("the host name {:?} cannot name a node", host.hostname),
+            format!("the host name {} cannot name a node", Quoted(&host.hostname)),
             "add name = \"..\" to the node file",
         );
     }

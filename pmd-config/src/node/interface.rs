@@ -316,7 +316,7 @@ pub(super) fn read(
         unknown => {
             let message = format!("interfaces.{name}: unknown kind {}", Quoted(unknown));
             let near = nearest(unknown, Kind::NAMES);
-            let help = near.map_or_else(kinds_help, |near| format!("did you mean {near:?}?"));
+            let help = near.map_or_else(kinds_help, |near| format!("did you mean \"{near}\"?"));
             fields.error(kind.span, message, help);
             // The keys of an unknown kind are unknown too: one error is enough.
             return None;
@@ -527,7 +527,7 @@ fn kernel_name(text: &str) -> Result<String, String> {
     let bad =
         |c: char| !c.is_ascii_graphic() || matches!(c, '/' | ':' | ',' | '=' | '[' | ']' | '"');
     if text.is_empty() || text == "." || text == ".." || text.contains(bad) {
-        return Err(format!("{text:?} is not a kernel interface name"));
+        return Err(format!("{} is not a kernel interface name", Quoted(text)));
     }
     Ok(text.to_owned())
 }

@@ -163,7 +163,7 @@ fn driver_args(fields: &Fields<'_, '_>) -> String {
             return Err(format!("{} is longer than {DRIVER_ARGS_MAX} bytes", Quoted(text)));
         }
         match joined.chars().find(|c| !c.is_ascii_graphic()) {
-            Some(c) => Err(format!("{} contains {c:?}", Quoted(text))),
+            Some(c) => Err(format!("{} contains '{}'", Quoted(text), c.escape_debug())),
             None => Ok(joined),
         }
     });

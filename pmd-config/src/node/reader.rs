@@ -195,7 +195,10 @@ impl<'r, 'a> Fields<'r, 'a> {
             match text.chars().find(|&c| {
                 matches!(c, ',' | '=' | '[' | ']') || c.is_control() || c.is_whitespace()
             }) {
-                Some(c) => Err(format!("{quoted} contains {c:?}, which no path here may contain")),
+                Some(c) => Err(format!(
+                    "{quoted} contains '{}', which no path here may contain",
+                    c.escape_debug()
+                )),
                 None => Ok(PathBuf::from(text)),
             }
         })
@@ -254,7 +257,7 @@ impl<'r, 'a> Fields<'r, 'a> {
             }
             let message = format!("unknown key \"{}\"", self.path(key));
             let help = match nearest(key, known.iter().copied()) {
-                Some(near) => format!("did you mean {near:?}?"),
+                Some(near) => format!("did you mean \"{near}\"?"),
                 None => format!("known here: {}", known.join(", ")),
             };
             self.error(span, message, help);

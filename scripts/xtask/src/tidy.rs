@@ -2,8 +2,11 @@
 //!
 //! Each check is a function from files to findings, so that a test can hand it a bad file.
 
+mod debug_output;
+
 use std::path::Path;
 
+use self::debug_output::debug_output;
 use crate::tree::{self, File, TreeError};
 
 /// The length at which a source file is too long, in lines; aim for half of it.
@@ -37,6 +40,7 @@ pub(crate) fn findings() -> Result<Vec<String>, TreeError> {
         found.extend(left_overs(file));
         found.extend(machine_paths(file));
         found.extend(upward_imports(file));
+        found.extend(debug_output(file));
     }
     found.extend(undocumented_reasons(
         &tree::read("bridge-model/src/catalog/reason.rs")?,

@@ -3,6 +3,7 @@
 use std::fmt::Write as _;
 use std::io::Write;
 
+use bridge_model::text::Readable;
 use proto::v1::cluster::Health;
 use proto::v1::resource::Spec;
 use proto::v1::{
@@ -61,8 +62,8 @@ fn text(cluster: &Cluster, colour: Colour, wide: bool) -> String {
     {
         _ = writeln!(
             text,
-            "fail-over timers in force: heartbeat {timers}, lease {:?}",
-            timers.lease()
+            "fail-over timers in force: heartbeat {timers}, lease {}",
+            Readable(timers.lease())
         );
     }
     text

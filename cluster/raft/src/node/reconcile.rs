@@ -170,7 +170,10 @@ fn in_words(change: &ChangeMembers<u64, Peer>) -> String {
         ChangeMembers::SetNodes(nodes) => ("update", nodes.keys().collect()),
         ChangeMembers::RemoveNodes(ids) => ("remove", ids.iter().collect()),
         ChangeMembers::ReplaceAllVoters(ids) => ("set the voters to", ids.iter().collect()),
-        other => return format!("{other:?}"),
+        ChangeMembers::AddVoterIds(ids) => ("give a vote to", ids.iter().collect()),
+        ChangeMembers::AddVoters(nodes) => ("add the voters", nodes.keys().collect()),
+        ChangeMembers::RemoveVoters(ids) => ("take the vote from", ids.iter().collect()),
+        ChangeMembers::ReplaceAllNodes(nodes) => ("set the members to", nodes.keys().collect()),
     };
     let ids: Vec<String> = ids.into_iter().map(|id| NodeId(*id).to_string()).collect();
     format!("{what} {}", ids.join(", "))

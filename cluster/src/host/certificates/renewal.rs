@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::NodeId;
+use bridge_model::text::Readable;
 use cluster_raft::store::Identity;
 use cluster_raft::transport::{Callee, Lane, Transport};
 use cluster_security::identity::key_digest;
@@ -49,7 +50,7 @@ pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Tr
                 INTERVAL
             }
             Err(failure) => {
-                tracing::warn!(error = %failure, retry_in_s = pause.as_secs(), "cannot renew a certificate that expires soon");
+                tracing::warn!(error = %failure, retry_in = %Readable(pause), "cannot renew a certificate that expires soon");
                 let wait = pause;
                 pause = (pause * 2).min(PAUSES.1);
                 wait

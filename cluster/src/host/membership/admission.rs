@@ -15,6 +15,7 @@ use bridge_model::replicated::{
     Action, Answer, Author, ClusterId, LogVersion, Member, MemberRole, NodeId, Purpose, Replicated,
     Token, TokenDigest, WallTime,
 };
+use bridge_model::text::Quoted;
 use bridge_model::types::Name;
 use cluster_raft::node::Node;
 use cluster_security::identity::key_digest;
@@ -148,7 +149,7 @@ impl Admission {
         let proposed = node.propose(action, author, None).await?;
         match proposed.answer {
             Answer::Numbered(id) => Ok(Member { id, ..member }),
-            other => Err(internal(&format!("unexpected answer {other:?}"))),
+            _ => Err(internal("the cluster gave the new member no number")),
         }
     }
 }
@@ -166,8 +167,10 @@ fn candidate(request: &cluster::JoinRequest, certificate: &[u8]) -> Result<Membe
         || address.len() > ADDRESS_LIMIT
         || !address.bytes().all(|octet| octet.is_ascii_graphic())
     {
-        let why =
-            format!("{address:?} is not an address that members can reach: expected host:port");
+        let why = format!(
+            "{} is not an address that members can reach: expected host:port",
+            Quoted(address)
+        );
         return Err(bad("address", why));
     }
     let key = key_digest(certificate).map_err(|error| bad("csr", error.to_string()))?;

@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{ClusterId, Member, NodeId};
+use bridge_model::text::Readable;
 use cluster_raft::node::{Node, NodeOptions};
 use cluster_raft::store::{Execution, Identity, Store, StoreError};
 use cluster_raft::transport::Transport;
@@ -168,7 +169,7 @@ impl Supervisor {
             };
             let end = match end {
                 End::Failed(failed) => {
-                    tracing::error!(error = %failed, retry_in_ms = pause.as_millis(), "the store of the cluster cannot be used");
+                    tracing::error!(error = %failed, retry_in = %Readable(pause), "the store of the cluster cannot be used");
                     self.shared.set_trouble(failed.to_string());
                     let end = self.rest(pause).await;
                     pause = (pause * 2).min(PAUSES.1);

@@ -6,6 +6,7 @@ mod precompute;
 use std::sync::Arc;
 
 use bridge_model::compile::Leases;
+use bridge_model::text::Readable;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 use failover::announce::vids_of_peer;
@@ -114,7 +115,8 @@ impl Control {
     fn change_leases(&mut self, change: Change) {
         if change.fenced.contains(&self.view.host) {
             tracing::warn!(
-                longest_stall = self.failover.keeper.longest_stall().map(tracing::field::debug),
+                longest_stall =
+                    self.failover.keeper.longest_stall().map(Readable).map(tracing::field::display),
                 "this host has lost its leases, and cannot forward until the next assignment"
             );
         }
@@ -138,7 +140,7 @@ impl Control {
         let at = self.shared.wall();
         let Some(takeover) = takeover.of_linked(&self.shared.site().topology) else { return };
         let gateway::Takeover { gateway, vids, from, had_failed, gap } = takeover;
-        tracing::info!(%gateway, %vids, %from, had_failed, ?gap, "took over from another host");
+        tracing::info!(%gateway, %vids, %from, had_failed, gap = %Readable(gap), "took over from another host");
         let timings = &self.shared.timings;
         let takeovers = if had_failed { &timings.after_failure } else { &timings.planned };
         takeovers.note(gap);

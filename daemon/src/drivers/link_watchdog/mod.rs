@@ -31,6 +31,7 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bridge_model::compile::Link;
+use bridge_model::text::Readable;
 use bridge_model::topology::Lag;
 use bridge_model::types::InterfaceId;
 use failover::Timing;
@@ -341,7 +342,7 @@ pub fn watch() {
             if !silence.is_zero() {
                 tracing::warn!(
                     process = daemon,
-                    ?silence,
+                    silence = %Readable(silence),
                     "sluiced has stalled: links that other hosts can replace are down"
                 );
             }
