@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bridge_model::types::{Fid, IndividualMac, MemberId};
 
-use super::{Learner, is_local};
+use super::{Evidence, Learner, Step, is_local};
 use crate::image::Image;
 use crate::mac::{EntryView, LearnEvent, Learned, Refusal};
 
@@ -100,7 +100,9 @@ impl Learner {
             self.announced.remove(fid, mac);
             return Shared::Refused;
         }
-        match self.writer.learn(&event) {
+        let learned = self.writer.learn(&event);
+        self.recorder.learned(&image, &event, learned, Evidence::Announcement);
+        match learned {
             Learned::New | Learned::Moved { .. } | Learned::Same => {
                 self.flapping.announced(fid, mac, &image);
                 self.announced.members.insert(key(fid, mac), member);
@@ -131,8 +133,9 @@ impl Learner {
 
     fn remove_at(&mut self, fid: Fid, mac: u64, member: MemberId) {
         if self.writer.get(fid, mac).is_some_and(|entry| !entry.is_static && entry.member == member)
+            && let Some(entry) = self.writer.remove(fid, mac)
         {
-            self.writer.remove(fid, mac);
+            self.recorder.removed(self.image.as_deref(), &entry, Step::Withdrawn);
         }
     }
 

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use bridge_model::types::{Fid, MacAddr, MemberId};
 
-use super::{Learner, Turn, is_local};
+use super::{Evidence, Learner, Turn, is_local};
 use crate::holds::Holds;
 use crate::image::Image;
 use crate::mac::{EntryView, LearnEvent};
@@ -114,17 +114,17 @@ impl Default for Flapping {
 }
 
 impl Flapping {
-    /// A station has moved from `other`.
+    /// A station has moved from `other`. True if it is held from now on.
     pub(super) fn moved(
         &mut self,
         now: Duration,
         event: &LearnEvent,
         other: MemberId,
         holds: &Holds,
-    ) {
+    ) -> bool {
         // It has followed a claim, or the move was under way when the hold began.
         if holds.contains(event.fid, event.mac) {
-            return;
+            return false;
         }
         if now.saturating_sub(self.since) >= WINDOW {
             self.since = now;
@@ -132,16 +132,19 @@ impl Flapping {
         }
         let key = (event.fid, event.mac);
         if self.moves.len() >= COUNTED && !self.moves.contains_key(&key) {
-            return;
+            return false;
         }
         let moves = self.moves.entry(key).or_default();
         *moves += 1;
-        if *moves > self.max_moves && self.held.len() < HELD && holds.hold(event.fid, event.mac) {
+        let is_held =
+            *moves > self.max_moves && self.held.len() < HELD && holds.hold(event.fid, event.mac);
+        if is_held {
             self.moves.remove(&key);
             let (fid, mac, at) = (event.fid, MacAddr::from_u64(event.mac), event.member);
             let (until, contest) = (now + HOLD, Contest::Settled);
             self.held.push(Held { fid, mac, at, other, until, contest });
         }
+        is_held
     }
 
     /// Ends the holds of which a side was flushed, or is gone.
@@ -228,7 +231,7 @@ impl Learner {
         let seen_at = |member| LearnEvent { mac, fid, member, moved_from: None };
         match action {
             Some(Action::Follow) => {
-                self.event(image, &seen_at(held.other), now, turn);
+                self.event(image, &seen_at(held.other), Evidence::Claim, now, turn);
                 // A MAC limit may have refused the move.
                 held.moved_to(self.writer.get(fid, mac).map_or(held.at, |entry| entry.member));
             }

@@ -14,6 +14,7 @@
 
 mod announced;
 mod flapping;
+mod history;
 mod journal;
 mod limits;
 mod retired;
@@ -36,6 +37,8 @@ use announced::Announced;
 pub use announced::Shared;
 use flapping::Flapping;
 pub use flapping::{Held, MAX_MOVES, QUIET};
+use history::Recorder;
+pub use history::{Evidence, FlushedPlace, History, Record, Step};
 use journal::Journal;
 pub use journal::{Change, Changes};
 use limits::Limits;
@@ -122,6 +125,7 @@ pub struct Learner {
     limits: Limits,
     retired: Retired,
     journal: Journal,
+    recorder: Recorder,
     announced: Announced,
     flapping: Flapping,
     max_log2: u32,
@@ -146,6 +150,7 @@ impl Learner {
             limits: Limits::default(),
             retired: Retired::default(),
             journal: Journal::default(),
+            recorder: Recorder::default(),
             announced: Announced::default(),
             flapping: Flapping::default(),
             max_log2: options.max_log2_buckets,
@@ -191,11 +196,14 @@ impl Learner {
         statics: &[(Fid, MemberId, IndividualMac)],
         now: Duration,
     ) -> Vec<((Fid, MemberId, IndividualMac), Refusal)> {
+        self.recorder.advance(now);
         if let Some(old) = &self.image {
             for fid in old.fids() {
                 self.clock.set_ageing(fid, None, now);
                 for (member, _) in old.members(fid) {
                     if image.port_of(fid, member).is_none() {
+                        let entries = self.writer.learned_by_member(fid, member);
+                        self.recorder.flushed(fid, member, entries);
                         // What is still in the table of it counts for no port any more.
                         let nobody = PortId(PortSlot::UNATTRIBUTED.0);
                         self.writer.assign_port(fid, member, nobody);
@@ -231,6 +239,11 @@ impl Learner {
         let gone: Vec<(Fid, u64)> = gone.copied().collect();
         for (fid, mac) in &gone {
             self.writer.remove(*fid, *mac);
+        }
+        for (fid, mac) in wanted.keys().filter(|key| !self.statics.contains_key(key)) {
+            if let Some(learned) = self.writer.get(*fid, *mac) {
+                self.recorder.removed(self.image.as_deref(), &learned, Step::Overridden);
+            }
         }
         self.statics = wanted;
         self.bring_back(gone);
@@ -293,6 +306,7 @@ impl Learner {
     /// time since any fixed instant.
     pub fn turn(&mut self, now: Duration) -> Turn {
         let mut turn = Turn::default();
+        self.recorder.advance(now);
         self.review_holds(now, &mut turn);
         self.advance_clock(now);
         self.drain(EVENTS_PER_TURN, now, &mut turn);
@@ -326,7 +340,7 @@ impl Learner {
                     self.writer.prefetch(event);
                 }
                 for event in batch {
-                    self.event(&image, event, now, turn);
+                    self.event(&image, event, Evidence::Frame, now, turn);
                 }
             }
             events.commit_all();
@@ -335,7 +349,14 @@ impl Learner {
         self.rings = rings;
     }
 
-    fn event(&mut self, image: &Image, event: &LearnEvent, now: Duration, turn: &mut Turn) {
+    fn event(
+        &mut self,
+        image: &Image,
+        event: &LearnEvent,
+        evidence: Evidence,
+        now: Duration,
+        turn: &mut Turn,
+    ) {
         // A worker that still runs an older image may name a place that is no more.
         let Some(slot) = image.port_of(event.fid, event.member) else {
             // It has moved the station there all the same. The entry is void and the sweep removes
@@ -350,7 +371,9 @@ impl Learner {
             turn.refused += 1;
             return;
         }
-        let learned = match self.writer.learn(event) {
+        let learned = self.writer.learn(event);
+        self.recorder.learned(image, event, learned, evidence);
+        let learned = match learned {
             // A flush leaves void entries behind until the sweep, and a worker reuses them. That is no move.
             Learned::Moved { from } if image.port_of(event.fid, from).is_none() => Learned::New,
             learned => learned,
@@ -365,7 +388,9 @@ impl Learner {
                 if turn.moves.len() < MOVES {
                     turn.moves.push((event.fid, from, event.member));
                 }
-                self.flapping.moved(now, event, from, &self.live.holds);
+                if self.flapping.moved(now, event, from, &self.live.holds) {
+                    self.recorder.note(event.fid, event.mac, event.member, Step::Pinned);
+                }
                 self.note(image, event);
             }
             Learned::Same => {}
@@ -429,7 +454,7 @@ impl Learner {
     }
 
     fn sweep_buckets(&mut self, image: &Image, buckets: u64) -> crate::mac::SweepProgress {
-        let Self { writer, statics, journal, announced, .. } = self;
+        let Self { writer, statics, journal, recorder, announced, .. } = self;
         let mut lapsed = Vec::new();
         let judge = |entry: &EntryView| {
             let is_used = || image.port_of(entry.fid, entry.member).is_some();
@@ -444,6 +469,7 @@ impl Learner {
         };
         let removed = |entry: &EntryView| {
             journal.note(entry.fid, entry.mac, None);
+            recorder.removed(Some(image), entry, Step::Aged);
             if announced.member(entry.fid, entry.mac).is_some() {
                 lapsed.push((entry.fid, entry.mac));
             }
@@ -478,7 +504,9 @@ impl Learner {
         self.announced.remove(fid, mac);
         self.flapping.forget(fid, mac, &self.live.holds);
         self.journal.note(fid, mac, None);
-        self.writer.remove(fid, mac).is_some()
+        let Some(entry) = self.writer.remove(fid, mac) else { return false };
+        self.recorder.removed(self.image.as_deref(), &entry, Step::Deleted);
+        true
     }
 
     /// The entry of a station, if it is in force.

@@ -16,6 +16,7 @@ mod differential;
 mod flapping;
 mod generate;
 mod groups;
+mod history;
 mod leases;
 mod overlay;
 mod port_modes;
