@@ -6,11 +6,12 @@ use std::{env, fs};
 
 use prost::Message;
 
-const FILES: [&str; 15] = [
+const FILES: [&str; 16] = [
     "v1/cluster",
     "v1/config",
     "v1/credentials",
     "v1/error",
+    "v1/events",
     "v1/host",
     "v1/interfaces",
     "v1/redundancy",

@@ -3,6 +3,7 @@
 mod changes;
 mod cluster;
 mod counters;
+mod events;
 mod fdb;
 mod host;
 mod hosts;
@@ -26,7 +27,8 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 pub(crate) use self::changes::{Apply, Confirm, Delete, Diff, History, RequestId, Rollback};
 pub(crate) use self::cluster::{Cluster, ClusterCertificate, ClusterJoin, ClusterToken};
 pub(crate) use self::counters::{Drops, Ports, Tunnels};
-pub(crate) use self::fdb::{Fdb, FdbAdd, FdbDel, FdbFlush, FdbShow};
+pub(crate) use self::events::{Events, Severity};
+pub(crate) use self::fdb::{Fdb, FdbAdd, FdbDel, FdbFlush, FdbHistory, FdbShow};
 pub(crate) use self::host::{Host, HostSetup};
 pub(crate) use self::hosts::Hosts;
 pub(crate) use self::interface::{
@@ -133,6 +135,8 @@ pub(crate) enum Command {
     Drops(Drops),
     /// Show where a frame would go and why, without sending it; exit code 11 if it would be dropped
     Trace(Box<Trace>),
+    /// Show what has happened: links, LAGs, tunnels, takeovers, conditions and MACs
+    Events(Events),
     /// Explain a drop reason, an error, an exit code, a field or a term; needs no daemon
     Explain(Explain),
     /// Check a site file (offline) or this host, before anything is changed

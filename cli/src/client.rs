@@ -13,6 +13,7 @@ use proto::limits::HOST_HEADER;
 use proto::v1::gateway_cluster_client::GatewayClusterClient;
 use proto::v1::gateway_config_client::GatewayConfigClient;
 use proto::v1::gateway_credentials_client::GatewayCredentialsClient;
+use proto::v1::gateway_events_client::GatewayEventsClient;
 use proto::v1::gateway_interfaces_client::GatewayInterfacesClient;
 use proto::v1::gateway_state_client::GatewayStateClient;
 use proto::v1::gateway_suppression_client::GatewaySuppressionClient;
@@ -166,6 +167,11 @@ impl Client {
     /// The state part of the API.
     pub(crate) fn state(&self) -> GatewayStateClient<Connection> {
         GatewayStateClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_OCTETS_MAX)
+    }
+
+    /// The part of the API for events and the history of MACs.
+    pub(crate) fn events(&self) -> GatewayEventsClient<Connection> {
+        GatewayEventsClient::new(self.channel.clone())
     }
 
     /// The cluster part of the API.

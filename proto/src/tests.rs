@@ -85,6 +85,7 @@ fn the_descriptor_set_names_every_file_it_needs_and_every_service() {
         "GatewayCluster",
         "GatewayConfig",
         "GatewayCredentials",
+        "GatewayEvents",
         "GatewayInterfaces",
         "GatewayState",
         "GatewaySuppression",

@@ -13,6 +13,8 @@ use super::{Hosts, RequestId, vid};
 pub(crate) enum Fdb {
     /// List the entries that match every filter
     Show(FdbShow),
+    /// Show where a MAC was, when, and why it moved
+    History(FdbHistory),
     /// Add a static entry; it survives a restart
     Add(FdbAdd),
     /// Remove an entry, static or learned
@@ -42,6 +44,22 @@ pub(crate) struct FdbShow {
     /// Only learned entries
     #[arg(long)]
     pub(crate) learned: bool,
+    /// Which hosts.
+    #[command(flatten)]
+    pub(crate) hosts: Hosts,
+}
+
+/// Whose history to show.
+#[derive(Debug, Args)]
+pub(crate) struct FdbHistory {
+    /// The MAC address
+    pub(crate) mac: MacAddr,
+    /// Only in this bridge
+    #[arg(long)]
+    pub(crate) bridge: Option<String>,
+    /// Show the newest N events
+    #[arg(short = 'n', long, value_name = "N", default_value_t = 100, value_parser = clap::value_parser!(u16).range(1..=10_000))]
+    pub(crate) limit: u16,
     /// Which hosts.
     #[command(flatten)]
     pub(crate) hosts: Hosts,

@@ -26,6 +26,7 @@ pub(super) async fn run<W: Write>(
 ) -> Result<Exit, Failure> {
     match given {
         Fdb::Show(given) => show(client, given, out).await,
+        Fdb::History(given) => super::events::mac_history::run(client, given, out).await,
         Fdb::Add(given) => add(client, given, out).await,
         Fdb::Del(given) => delete(client, given, out).await,
         Fdb::Flush(given) => flush(client, given, out).await,

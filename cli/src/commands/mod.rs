@@ -7,6 +7,7 @@ mod confirm;
 mod describe;
 mod drill;
 mod drops;
+mod events;
 mod explain;
 mod fdb;
 mod findings;
@@ -82,6 +83,7 @@ async fn talk<W: Write>(
         Command::Underlay(given) => underlay::run(&client, &given, out).await,
         Command::Drops(given) => drops::run(&client, given, out).await,
         Command::Trace(given) => trace::run(&client, &given, out).await,
+        Command::Events(given) => events::run(&client, given, out).await,
         Command::Apply(given) => apply::apply(&client, &given, out).await,
         Command::Set(given) => set::run(&client, &given, out).await,
         Command::Diff(given) => apply::diff(&client, &given, out).await,

@@ -105,12 +105,18 @@ pub(crate) struct Output<W> {
     pub(crate) format: Format,
     /// Whether text may be coloured.
     pub(crate) colour: Colour,
+    is_closed: bool,
 }
 
 impl<W: Write> Output<W> {
     /// Results go to `writer`.
     pub(crate) const fn new(writer: W, format: Format, colour: Colour) -> Self {
-        Self { writer, format, colour }
+        Self { writer, format, colour, is_closed: false }
+    }
+
+    /// The reader has left, so a command that would go on for ever can end.
+    pub(crate) const fn is_closed(&self) -> bool {
+        self.is_closed
     }
 
     /// Writes a report in the format that was asked for.
@@ -134,7 +140,10 @@ impl<W: Write> Output<W> {
         let written = self.writer.write_all(octets).and_then(|()| self.writer.flush());
         match written {
             // The reader has seen enough, for example `head`: not an error of ours.
-            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => Ok(()),
+            Err(error) if error.kind() == io::ErrorKind::BrokenPipe => {
+                self.is_closed = true;
+                Ok(())
+            }
             other => other.map_err(Failure::Output),
         }
     }

@@ -13,6 +13,7 @@ mod canned_overlay;
 mod check;
 mod cluster;
 mod errors;
+mod events;
 mod golden_files;
 mod host;
 mod interfaces;

@@ -7,6 +7,7 @@ use std::thread::JoinHandle;
 use proto::failure::{BadField, Failure};
 use proto::v1::gateway_cluster_server::{GatewayCluster, GatewayClusterServer};
 use proto::v1::gateway_config_server::{GatewayConfig, GatewayConfigServer};
+use proto::v1::gateway_events_server::GatewayEventsServer;
 use proto::v1::gateway_interfaces_server::GatewayInterfacesServer;
 use proto::v1::gateway_state_server::{GatewayState, GatewayStateServer};
 use proto::v1::gateway_suppression_server::GatewaySuppressionServer;
@@ -68,6 +69,7 @@ impl Daemon {
                 ready.send(()).unwrap();
                 let server = tonic::transport::Server::builder()
                     .add_service(GatewayConfigServer::new(api.clone()))
+                    .add_service(GatewayEventsServer::new(api.clone()))
                     .add_service(GatewayStateServer::new(api.clone()))
                     .add_service(GatewayInterfacesServer::new(api.clone()))
                     .add_service(GatewaySuppressionServer::new(api.clone()))

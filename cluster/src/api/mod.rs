@@ -38,7 +38,7 @@ use proto::v1;
 
 pub use admin::ClusterService;
 pub use backend::Backend;
-pub use config::{ConfigService, exceeded, read_whole, truncated};
+pub use config::{ConfigService, StreamPermit, exceeded, read_whole, truncated};
 pub use failures::{not_found, site as site_mistakes};
 pub use health::{MemberRefusal, health};
 pub use page::page;

@@ -16,6 +16,7 @@ use protocols::loop_detect::entering;
 use super::compiler::{Job, Prepared};
 use super::{Control, peers};
 use crate::drivers::protocols::Facts;
+use crate::state::events::{self, Cause, EventType, Publication};
 use crate::state::{SiteView, ports};
 
 impl Control {
@@ -76,8 +77,10 @@ impl Control {
                     tracing::error!(%revision, why, "the revision cannot run on this host");
                 }
             })?;
-            self.publish(prepared, revision, began);
-            tracing::info!(%revision, objects = differences, "site changed");
+            self.publish(prepared, revision, began, Some(Cause::SiteChange));
+            let objects = if differences == 1 { "object" } else { "objects" };
+            let message = format!("site changed to revision {revision}: {differences} {objects}");
+            self.shared.events.record(events::Event::new(EventType::SiteChanged, "host", message));
         }
         self.shared.observed.lock().refused = None;
         self.site_file.schedule(site, revision, text);
@@ -102,12 +105,12 @@ impl Control {
     }
 
     /// Forgets what was learned in `scopes`: one image for all of them. Static MACs stay.
-    pub(super) fn flush(&mut self, scopes: &[Scope]) -> Result<(), Failure> {
+    pub(super) fn flush(&mut self, scopes: &[Scope], cause: Cause) -> Result<(), Failure> {
         let (began, site) = (self.shared.now(), self.shared.site());
         let job =
             Job { site: &site.topology, view: &self.view, epoch: self.publisher.next_epoch() };
         if let Some(prepared) = self.compiler.flush(job, scopes)? {
-            self.publish(prepared, site.revision, began);
+            self.publish(prepared, site.revision, began, Some(cause));
         }
         Ok(())
     }
@@ -120,13 +123,19 @@ impl Control {
         let job =
             Job { site: &site.topology, view: &self.view, epoch: self.publisher.next_epoch() };
         match precomputed.map_or_else(|| self.compiler.recompile(job, void), Ok) {
-            Ok(prepared) => self.publish(prepared, site.revision, began),
+            Ok(prepared) => self.publish(prepared, site.revision, began, None),
             Err(error) => tracing::error!(%error, "cannot recompile the site"),
         }
     }
 
-    /// Hands the workers the tables of a change that was taken up at `began`.
-    fn publish(&mut self, prepared: Prepared, revision: Revision, began: Duration) {
+    /// Hands the workers the tables of a change that was taken up at `began`. `cause` is why it flushes MACs, if it does.
+    fn publish(
+        &mut self,
+        prepared: Prepared,
+        revision: Revision,
+        began: Duration,
+        cause: Option<Cause>,
+    ) {
         let Prepared { topology, view, numbering, compiled, image } = prepared;
         let (now, interfaces) = (self.shared.now(), self.shared.interfaces.all());
         self.compiler.commit(numbering);
@@ -135,11 +144,13 @@ impl Control {
         let host = Host { topology: &topology, view: &self.view };
         self.failover.keeper.handle(Event::Publishing(image.epoch(), host));
         self.transit.follow((&topology, &self.view), &interfaces, now);
+        let history = learning.learner.take_history();
         let refused = learning.learner.install(&image, &compiled.static_macs, now);
         self.publisher.publish(&image, began);
         let (members, fids) =
             (self.compiler.numbering.retired(), self.compiler.numbering.retired_fids());
         learning.learner.retire(members.clone(), fids);
+        let flushed = learning.learner.take_flushed();
         drop(learning);
         let withdrawn = self.compiler.note_retired(&members);
         let made = (&compiled.tables, self.publisher.published());
@@ -161,7 +172,7 @@ impl Control {
         let runs =
             if self.protection.is_entering() { self.publisher.newest_revision() } else { revision };
         self.publisher.number(image.epoch(), runs);
-        self.shared.set_site(Arc::new(SiteView {
+        let site = Arc::new(SiteView {
             topology,
             revision,
             epoch: image.epoch(),
@@ -172,6 +183,9 @@ impl Control {
             ports,
             notes: compiled.notes,
             published: now,
-        }));
+        });
+        let (before, after) = (self.shared.site(), Arc::clone(&site));
+        self.shared.events.note_publication(Publication { before, after, history, flushed, cause });
+        self.shared.set_site(site);
     }
 }

@@ -18,6 +18,7 @@ use super::handle::{AbsentInterface, InterfaceChanges, Reply};
 use crate::drivers::devices::{DeviceThreads, NotOpened, Opened, Opener, Outcome};
 use crate::drivers::nic_link;
 use crate::state::Shared;
+use crate::state::events::{Event, EventType};
 use crate::state::interface::{Absence, Interface, Presence, site_name};
 use crate::state::interfaces::{Doorbell, Interfaces};
 
@@ -132,9 +133,14 @@ impl Control {
             }
         };
         let InterfaceChanges { added, changed, removed, .. } = &changes;
-        for (names, what) in [(added, "added"), (changed, "changed"), (removed, "removed")] {
+        for (names, what) in [
+            (added, EventType::LinkAdded),
+            (changed, EventType::LinkChanged),
+            (removed, EventType::LinkRemoved),
+        ] {
             for name in names {
-                tracing::info!(interface = %name, "interface {what}");
+                let message = format!("interface {name} was {}", what.action());
+                self.shared.events.record(Event::new(what, format!("interfaces/{name}"), message));
             }
         }
         let (request, actions) = self.hotplug.slots.want(now, wanted);

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use super::events;
 use super::site_file::SiteFile;
 use crate::drivers::dpdk_log::DpdkLog;
 use crate::state::Shared;
-use crate::state::conditions::Severity;
 use crate::status;
 
 /// How often counters are read for rates.
@@ -59,32 +59,20 @@ impl Housekeeping {
             self.shared.workers.iter().for_each(|worker| worker.counters.arm_all());
             site_file.poll();
             self.shared.observed.lock().neighbors.expire(now);
-            self.log_conditions(now);
+            self.follow_conditions(now);
             self.dpdk_log.pass_on();
         }
     }
 
-    fn log_conditions(&self, now: Duration) {
+    fn follow_conditions(&self, now: Duration) {
         let conditions = status::conditions(&self.shared, now);
         self.shared.observed.lock().findings = status::summary(&conditions);
         let changes = self.shared.observed.lock().since.update(now, &conditions);
-        for condition in changes.appeared {
-            let (reason, object) = (condition.reason.word(), condition.object);
-            let message = condition.message;
-            match condition.reason.severity() {
-                Severity::Error => {
-                    tracing::error!(reason, object, message, "condition");
-                }
-                Severity::Warning => {
-                    tracing::warn!(reason, object, message, "condition");
-                }
-                Severity::Info => {
-                    tracing::info!(reason, object, message, "condition");
-                }
-            }
+        for ended in &changes.ended {
+            self.shared.events.record(events::of_cleared(ended));
         }
-        for (reason, object) in changes.ended {
-            tracing::info!(reason = reason.word(), object, "condition is over");
+        for condition in &changes.appeared {
+            self.shared.events.record(events::of_raised(condition));
         }
     }
 }

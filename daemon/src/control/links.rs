@@ -1,5 +1,6 @@
 //! Polls the carrier of each interface.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::compile::{HostView, InterfaceTable, Link, Tables, TaggedClasses};
@@ -8,8 +9,10 @@ use fwd_worker::{LinkChange, LinkMonitor, WorkerHandle};
 use pmd_config::node::Kind;
 use rte_rs::LinkState;
 
+use super::events;
 use super::housekeeping::Every;
 use crate::drivers::nic_link::LINK_PERIOD;
+use crate::state::Shared;
 use crate::state::interface::Interface;
 use crate::state::interfaces::Interfaces;
 
@@ -19,6 +22,7 @@ const STUCK_PER_SECOND: u64 = 20;
 const KERNEL_LINKS: usize = 32;
 
 pub(super) struct LinkPoller {
+    shared: Arc<Shared>,
     monitor: LinkMonitor,
     /// After how many ticks a worker is stuck.
     stuck: u64,
@@ -27,9 +31,9 @@ pub(super) struct LinkPoller {
 }
 
 impl LinkPoller {
-    pub(super) fn new(monitor: LinkMonitor, ticks_per_second: u64) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, monitor: LinkMonitor, ticks_per_second: u64) -> Self {
         let stuck = ticks_per_second / STUCK_PER_SECOND;
-        Self { monitor, stuck, every: Every::default(), round: 0 }
+        Self { shared, monitor, stuck, every: Every::default(), round: 0 }
     }
 
     /// Whether it is time for a round. If so, calls back the workers that are stuck in a driver.
@@ -76,15 +80,7 @@ impl LinkPoller {
         view: &mut HostView,
     ) -> Option<LinkChange> {
         let change = self.monitor.note(id, interface.look())?;
-        let name = &interface.name;
-        match change.to {
-            LinkState::Up => tracing::info!(interface = %name, "link is up"),
-            LinkState::Down if interface.is_vm() => {
-                tracing::info!(interface = %name, "link is down");
-            }
-            LinkState::Down => tracing::warn!(interface = %name, "link is down"),
-            LinkState::Removed => tracing::error!(interface = %name, "the device is not there"),
-        }
+        self.shared.events.record(events::of_link(interface, change.to, &self.shared.site()));
         if let Some(view) = view.interfaces.get_mut(id.index()) {
             view.link = if change.to == LinkState::Up { Link::Up } else { Link::Down };
         }

@@ -7,6 +7,7 @@ mod change;
 mod compiler;
 mod counter_slots;
 pub mod errors;
+mod events;
 mod failover;
 mod flapping;
 mod handle;
@@ -56,6 +57,7 @@ use crate::drivers::protocols::{ProtocolHandle, Report};
 use crate::drivers::site_store::{Fingerprint, SiteStore};
 use crate::drivers::transit::Transit;
 use crate::state::Shared;
+use crate::state::events::Cause;
 
 /// How long the thread sleeps when nothing happens: a bound on the delay of a punted frame.
 const TICK: Duration = Duration::from_millis(10);
@@ -144,7 +146,7 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
         trunk_probes: TrunkProbes::new(shared(), parts.run, parts.secret),
         punts: Punts::new(shared(), parts.punts, parts.samples),
         hotplug: Hotplug::start(parts.interfaces, &parts.shared)?,
-        links: LinkPoller::new(parts.monitor, parts.ticks_per_second),
+        links: LinkPoller::new(shared(), parts.monitor, parts.ticks_per_second),
         lldp: Lldp::default(),
         shared_lags: SharedLags::default(),
         transit: parts.transit,
@@ -216,17 +218,19 @@ impl Control {
                     self.site_file.adopt(&text);
                 }
             }
-            Command::Flush { scope, reply } => match self.flush(std::slice::from_ref(&scope)) {
-                Ok(()) => {
-                    tracing::info!(%scope, "MAC tables flushed by request");
-                    self.publisher.when_programmed(now, move |programmed| {
-                        let _ = reply.send(Ok(Flushed { programmed }));
-                    });
+            Command::Flush { scope, reply } => {
+                match self.flush(std::slice::from_ref(&scope), Cause::Request) {
+                    Ok(()) => {
+                        tracing::info!(%scope, "MAC tables flushed by request");
+                        self.publisher.when_programmed(now, move |programmed| {
+                            let _ = reply.send(Ok(Flushed { programmed }));
+                        });
+                    }
+                    Err(failure) => {
+                        let _ = reply.send(Err(failure));
+                    }
                 }
-                Err(failure) => {
-                    let _ = reply.send(Err(failure));
-                }
-            },
+            }
             Command::CheckInterfaces(wanted, reply) => {
                 let _ = reply.send(self.hotplug.check(&wanted));
             }
@@ -278,7 +282,7 @@ impl Control {
         let Some(first) = scopes.first() else { return };
         // Per-VLAN trees signal a change for each VLAN: all that came together is one flush.
         tracing::info!(scope = %first, further_scopes = scopes.len() - 1, "topology change in the fabric: MAC tables flushed");
-        if let Err(error) = self.flush(&scopes) {
+        if let Err(error) = self.flush(&scopes, Cause::TopologyChange) {
             tracing::error!(%error, "cannot flush after a topology change");
         }
     }
@@ -307,6 +311,9 @@ impl Control {
         let was_down = self.view.peers_down.clone();
         let mut changed = false;
         for report in reports {
+            if let Some(event) = events::of_report(&report, &site, &self.view) {
+                self.shared.events.record(event);
+            }
             changed |= peers::apply(report, &site, &mut self.view, &self.failover.keeper);
         }
         if changed {

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeSet;
 
-use bridge_model::compile::{HostView, Link, Scope, Tables, UnderlayTable};
+use bridge_model::compile::{HostView, Link, Scope, UnderlayTable};
 use bridge_model::types::{MacAddr, Name};
 use failover::gateway::{Event, Host};
 
@@ -10,27 +10,14 @@ use crate::drivers::failover::Keeper;
 use crate::drivers::protocols::Report;
 use crate::state::SiteView;
 use crate::state::interfaces::Interfaces;
-use crate::state::peers;
-use crate::state::protocols::diagnostic_text;
 
 /// Applies one report to `view`. True if the site has to be compiled again.
 pub(super) fn apply(report: Report, site: &SiteView, view: &mut HostView, leases: &Keeper) -> bool {
     let tables = &site.tables;
     let is_there = |name: &Name| tables.underlay.peers.iter().any(|peer| peer.name == *name);
     match report {
-        Report::PeerDown { name, diagnostic } if is_there(&name) => {
-            let bridges = bridge_count(tables, &name);
-            let reason = diagnostic_text(diagnostic);
-            tracing::error!(peer = %name, reason, bridges, "tunnel is down: its MACs are flushed");
-            view.peers_down.insert(name)
-        }
-        Report::PeerUp { name } => {
-            let was_down = view.peers_down.remove(&name);
-            if was_down {
-                tracing::info!(peer = %name, "tunnel is up");
-            }
-            was_down
-        }
+        Report::PeerDown { name, .. } if is_there(&name) => view.peers_down.insert(name),
+        Report::PeerUp { name } => view.peers_down.remove(&name),
         Report::PathMtu { name, mtu } if is_there(&name) => {
             let before = view.path_mtus.insert(name.clone(), mtu);
             if before != Some(mtu) {
@@ -38,24 +25,14 @@ pub(super) fn apply(report: Report, site: &SiteView, view: &mut HostView, leases
             }
             before != Some(mtu) && would_change(&tables.underlay, &name, mtu)
         }
-        Report::Lag { name, link: Link::Up } => {
-            tracing::info!(lag = %name, "LAG is up");
-            view.lags_up.insert(name)
-        }
-        Report::Lag { name, link: Link::Down } => {
-            tracing::warn!(lag = %name, "LAG is down: no LAG member is in use");
-            view.lags_up.remove(&name)
-        }
+        Report::Lag { name, link: Link::Up } => view.lags_up.insert(name),
+        Report::Lag { name, link: Link::Down } => view.lags_up.remove(&name),
         Report::Uplink(link) => {
-            match link {
-                Link::Up => tracing::info!("this host reaches a peer on the underlay again"),
-                Link::Down => tracing::warn!("this host reaches no peer on the underlay"),
-            }
             leases.handle(Event::Uplink(link, Host { topology: &site.topology, view }));
             false
         }
-        // It was removed from the site meanwhile.
-        Report::PeerDown { .. } | Report::PathMtu { .. } => false,
+        // The peer was removed from the site meanwhile; the members of a LAG need no compile.
+        Report::PeerDown { .. } | Report::PathMtu { .. } | Report::LagMember { .. } => false,
         Report::Conflict(conflict) => {
             let (link, address, mac) = (conflict.link, conflict.address, conflict.mac);
             tracing::error!(%link, %address, %mac, "another device uses an address of this host");
@@ -104,15 +81,10 @@ pub(super) fn lost(reports: &[Report]) -> Vec<Scope> {
         | Report::PathMtu { .. }
         | Report::Conflict(_)
         | Report::Lag { .. }
+        | Report::LagMember { .. }
         | Report::Uplink(_) => None,
     });
     down.map(|name| Scope::Port(Name::of_peer(name))).collect()
-}
-
-/// In how many bridges a peer takes part.
-fn bridge_count(tables: &Tables, name: &Name) -> usize {
-    let at = tables.underlay.peers.iter().position(|peer| peer.name == *name);
-    at.and_then(|at| peers::bridges(tables).get(at).map(BTreeSet::len)).unwrap_or_default()
 }
 
 /// Whether compiling with this path MTU makes other tables.

@@ -18,7 +18,7 @@ use bridge_model::compile::{Compiled, HostView, InterfaceView, Leases, Link};
 use bridge_model::types::{Epoch, InterfaceId, Name};
 use fwd::counters::{CounterLayout, CounterSlots, Snapshot, counters};
 use fwd::mac::{Isa, MacTable, MacWriter, Seed};
-use fwd::{Image, Learner, LearnerOptions, WorkerParts, publication};
+use fwd::{Image, ImageParts, Learner, LearnerOptions, WorkerParts, publication};
 use fwd_worker::{
     LinkMonitor, Links, PortPlan, Roster, Sharing, Stopped, WorkerHandle, WorkerPlan, WorkerPorts,
 };
@@ -36,6 +36,7 @@ use crate::control::errors;
 use crate::control::{self, ControlHandle, FirstInterfaces, Parts, PortProtection};
 use crate::drivers::devices::{self, NotOpened, Opened, Opener};
 use crate::drivers::dpdk_log::DpdkLog;
+use crate::drivers::events::{self, EventThread};
 use crate::drivers::failover::Keeper;
 use crate::drivers::mac_learning::{self, LearnThread};
 use crate::drivers::protocols::{self, Facts, ProtocolHandle};
@@ -77,6 +78,7 @@ pub struct Engine {
     pub files: SiteStore,
     thread: JoinHandle<Vec<Stopped>>,
     learn: LearnThread,
+    events: EventThread,
     /// Held as long as the devices run.
     _lock: InstanceLock,
 }
@@ -146,7 +148,7 @@ impl Engine {
     pub fn stop(self) -> Snapshot {
         self.control.stop();
         let stopped = self.thread.join().unwrap_or_default();
-        drop(self.learn);
+        drop((self.learn, self.events));
         let lost: u64 = stopped.iter().map(|worker| worker.observation.hand_over_lost).sum();
         if lost > 0 {
             tracing::warn!(frames = lost, "frames handed over between workers were not sent");
@@ -309,9 +311,7 @@ fn assemble(
     let revision = loaded.revision.unwrap_or_default();
     let mut slots = CounterSlots::new(layout);
     let parts = learner.image_parts(Epoch(1), &mut slots, ticks_per_second);
-    let image = Image::build(&compiled.tables, parts).map(Arc::new);
-    let image = image.map_err(|why| Ending::new(Exit::Invalid, &errors::image(&why)))?;
-    install(&mut learner, &image, &compiled, clock.now());
+    let image = install(&mut learner, parts, &compiled, clock.now())?;
 
     let mut transit = Transit::default();
     transit.follow((&loaded.topology, &view), &interfaces.table, clock.now());
@@ -340,6 +340,7 @@ fn assemble(
     shared.interfaces.replace(interfaces.table.clone());
     shared.observed.lock().file = loaded.file;
 
+    let events = events::spawn(Arc::clone(&shared)).map_err(|why| error(&why))?;
     let learn = mac_learning::spawn(Arc::clone(&shared)).map_err(|why| error(&why))?;
     let leases = Arc::new(Keeper::new(&shared, ticks_per_second));
     let protocol = speak(&shared, &leases, links, (spawned.protocols, spawned.originators))?;
@@ -378,15 +379,24 @@ fn assemble(
         files: store,
         thread,
         learn,
+        events,
         _lock: lock,
     })
 }
 
-/// Gives the learner its first image, and tells of static stations that find no place.
-fn install(learner: &mut Learner, image: &Arc<Image>, compiled: &Compiled, now: Duration) {
-    for ((_, _, mac), refusal) in learner.install(image, &compiled.static_macs, now) {
+/// Builds the first image, gives it to the learner, and tells of static stations that find no place.
+fn install(
+    learner: &mut Learner,
+    parts: ImageParts<'_>,
+    compiled: &Compiled,
+    now: Duration,
+) -> Result<Arc<Image>, Ending> {
+    let image = Image::build(&compiled.tables, parts).map(Arc::new);
+    let image = image.map_err(|why| Ending::new(Exit::Invalid, &errors::image(&why)))?;
+    for ((_, _, mac), refusal) in learner.install(&image, &compiled.static_macs, now) {
         tracing::error!(%mac, %refusal, "no room for a static MAC in the MAC table");
     }
+    Ok(image)
 }
 
 /// Starts the thread that speaks the protocols of the underlay.

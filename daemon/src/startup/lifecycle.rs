@@ -25,6 +25,7 @@ use crate::startup::engine::{self, Engine};
 use crate::startup::exit::{Ending, Exit};
 use crate::startup::{node_file, systemd};
 use crate::state::Shared;
+use crate::state::events::{self, EventType};
 use crate::state::ports::PortState;
 use crate::status::{STALLED, certificates};
 
@@ -220,7 +221,11 @@ async fn until_asked_to_stop(shared: &Shared, served: &Served, mut signals: Sign
             () = tick(&mut watchdog) => if workers_are_alive(shared) { systemd::alive() },
         }
     }
-    tracing::info!("asked to stop");
+    shared.events.record(events::Event::new(
+        EventType::HostStopping,
+        "host",
+        "sluiced was asked to stop",
+    ));
 }
 
 async fn next(signal: &mut Signal) -> bool {

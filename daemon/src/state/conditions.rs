@@ -68,7 +68,18 @@ pub struct Changes {
     /// New ones.
     pub appeared: Vec<Condition>,
     /// Those that are over.
-    pub ended: Vec<(Reason, String)>,
+    pub ended: Vec<Ended>,
+}
+
+/// A condition that is over.
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Ended {
+    /// Which.
+    pub reason: Reason,
+    /// Its object.
+    pub object: String,
+    /// For how long it was seen.
+    pub lasted: Duration,
 }
 
 impl Since {
@@ -88,7 +99,15 @@ impl Since {
             });
             seen.insert(key, since);
         }
-        let ended = self.seen.keys().filter(|key| !seen.contains_key(*key)).cloned().collect();
+        let over = self.seen.iter().filter(|(key, _)| !seen.contains_key(*key));
+        let mut ended: Vec<Ended> = over
+            .map(|((reason, object), since)| Ended {
+                reason: *reason,
+                object: object.clone(),
+                lasted: now.saturating_sub(*since),
+            })
+            .collect();
+        ended.sort();
         self.seen = Arc::new(seen);
         Changes { appeared, ended }
     }
@@ -153,7 +172,10 @@ mod tests {
         assert_eq!(since.age(at(6), &known), at(60));
 
         let ended = since.update(at(7), &[]).ended;
-        assert_eq!(ended, [(Reason::LinkDown, "trunks/a".to_owned())]);
+        assert_eq!(
+            ended,
+            [Ended { reason: down.reason, object: down.object.clone(), lasted: at(6) }]
+        );
         assert_eq!(since.age(at(8), &down), at(0));
     }
 }

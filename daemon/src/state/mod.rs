@@ -7,6 +7,7 @@
 pub mod clock;
 pub mod conditions;
 pub mod drop_samples;
+pub mod events;
 pub mod interface;
 pub mod interfaces;
 pub mod lint_cache;
@@ -41,6 +42,7 @@ use self::lint_cache::LintCache;
 use crate::state::clock::Clock;
 use crate::state::conditions::{Condition, Since};
 use crate::state::drop_samples::Samples;
+use crate::state::events::Events;
 use crate::state::interfaces::InterfaceTable;
 use crate::state::lldp::Neighbors;
 use crate::state::ports::PortView;
@@ -232,6 +234,8 @@ pub struct Shared {
     site: RwLock<Arc<SiteView>>,
     /// What was seen while running.
     pub observed: Mutex<Observed>,
+    /// What has happened.
+    pub events: Events,
     /// The warnings of the site in force.
     pub lint: LintCache,
     /// The learner.
@@ -270,6 +274,7 @@ impl Shared {
             host,
             site,
             observed,
+            events: Events::new(clock),
             lint,
             learning,
             workers,

@@ -103,7 +103,8 @@ impl Convergence {
     }
 }
 
-fn to_wire(takeover: &Takeover) -> v1::Takeover {
+/// A takeover as the API carries it.
+pub fn to_wire(takeover: &Takeover) -> v1::Takeover {
     let Takeover { gateway, vids, from, had_failed, gap, at, outcome } = takeover;
     let (gateway_bridge, vids) = (gateway.to_string(), resource::ranges(vids));
     let cause = if *had_failed { Cause::Failure } else { Cause::Planned };

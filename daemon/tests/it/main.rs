@@ -17,6 +17,7 @@ mod carrier;
 mod client;
 mod cluster;
 mod devices;
+mod events;
 mod faults;
 mod frames;
 mod gateway;

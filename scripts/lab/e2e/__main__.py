@@ -45,6 +45,7 @@ BRIDGE = {
 # The same for `./scripts/soak operate`.
 OPERATE = {
     "operate_trace": (),
+    "operate_events": (),
     "operate_site": (),
     "operate_metrics": ("prometheus",),
 }

@@ -31,6 +31,7 @@ pub(super) use self::change::check_capacity;
 use self::change::{Changer, Outcome, Plan, Rejected, Terms};
 pub use self::document::{exceeded, read_whole, truncated};
 use self::draft::{Asked, Draft, NoDraft};
+pub use self::watch::StreamPermit;
 use super::caller::Door;
 use super::{Backend, LocalHost, failures, wire};
 use cluster_security::audit::{Audit, Audited};
@@ -80,6 +81,15 @@ impl ConfigService {
         F: Future<Output = Result<T, Failure>>,
     {
         self.door.perform(extensions, method, asked, work).await
+    }
+
+    /// Lets a stream of another service of this host begin, under the limits of watches.
+    ///
+    /// # Errors
+    /// Too many are open.
+    pub fn stream_permit(&self, extensions: &Extensions) -> Result<StreamPermit, Failure> {
+        let consumer = watch::Consumer::of(extensions);
+        Ok(StreamPermit::new(self.watches.take(consumer)?, self.stopping.clone(), consumer))
     }
 
     /// Makes a change of the site within [`Self::perform`]; the site's revision after it. `request` is

@@ -284,8 +284,7 @@ impl GatewayConfig for ConfigService {
     ) -> Result<Response<Self::WatchStream>, Status> {
         caller::may_read(request.extensions(), path::WATCH)?;
         let wanted = watch::Wanted::new(request.get_ref())?;
-        let consumer = caller::remote_role(request.extensions())
-            .map_or(watch::Consumer::Local, watch::Consumer::Remote);
+        let consumer = watch::Consumer::of(request.extensions());
         let permit = self.watches.take(consumer)?;
         let (states, stopping) = (self.backend().follow(), self.stopping.clone());
         let events = watch::start(wanted, states, stopping, permit, consumer)?;

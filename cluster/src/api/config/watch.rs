@@ -18,10 +18,10 @@ use proto::resource;
 use proto::v1::{self, ErrorReason};
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
 use tokio::time::Instant;
-use tonic::Status;
+use tonic::{Extensions, Status};
 
 use self::cursor::{Cursor, event};
-use super::super::wire;
+use super::super::{caller, wire};
 
 /// Events that wait in the queue of one watch.
 const QUEUE: usize = 4;
@@ -67,6 +67,17 @@ pub(super) enum Consumer {
     Remote(ApiRole),
 }
 
+impl Consumer {
+    pub(super) fn of(extensions: &Extensions) -> Self {
+        caller::remote_role(extensions).map_or(Self::Local, Self::Remote)
+    }
+
+    /// When a watch that begins now ends by itself.
+    fn deadline(self) -> Option<Instant> {
+        (self != Self::Local).then(|| Instant::now() + LASTS)
+    }
+}
+
 /// The watches that may still be opened. Each role and the local socket has its own, so that none can
 /// lock another out.
 #[derive(Debug)]
@@ -96,6 +107,32 @@ impl Quotas {
                 format!("{WATCHES} watches of {whose} are open: end one, or ask another member");
             Failure::new(ErrorReason::Overloaded, message).with("limit", &WATCHES)
         })
+    }
+}
+
+/// The right to one stream of another service. It counts as a watch until it is dropped.
+#[derive(Debug)]
+pub struct StreamPermit {
+    _permit: OwnedSemaphorePermit,
+    stopping: watch::Receiver<bool>,
+    ends: Option<Instant>,
+}
+
+impl StreamPermit {
+    pub(super) fn new(
+        permit: OwnedSemaphorePermit,
+        stopping: watch::Receiver<bool>,
+        consumer: Consumer,
+    ) -> Self {
+        Self { _permit: permit, stopping, ends: consumer.deadline() }
+    }
+
+    /// Waits until the stream has to end, and says why.
+    pub async fn over(&mut self) -> &'static str {
+        tokio::select! {
+            _ = self.stopping.wait_for(|stopping| *stopping) => "sluiced is stopping",
+            () = until(self.ends) => "this stream has lasted an hour",
+        }
     }
 }
 
@@ -135,7 +172,7 @@ pub(super) fn start(
     let Wanted { start, kinds, progress } = wanted;
     let cursor = Cursor::new(&states.borrow(), start, kinds).map_err(compacted)?;
     let (events, receiver) = mpsc::channel(QUEUE);
-    let ends = (consumer != Consumer::Local).then(|| Instant::now() + LASTS);
+    let ends = consumer.deadline();
     let watcher = Watcher { cursor, progress, states, stopping, events, ends };
     tokio::spawn(async move {
         // That the consumer went away is how most watches end.

@@ -4,6 +4,8 @@
 const METHODS: &[&str] = &[
     "/sluice.v1.GatewayCluster/GetCluster",
     "/sluice.v1.GatewayCredentials/GetCredentials",
+    "/sluice.v1.GatewayEvents/ListEvents",
+    "/sluice.v1.GatewayEvents/ListMacHistory",
     "/sluice.v1.GatewayState/GetAccounting",
     "/sluice.v1.GatewayState/GetStatus",
     "/sluice.v1.GatewayState/ListDrops",

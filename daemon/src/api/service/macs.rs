@@ -236,6 +236,23 @@ pub(super) fn list(
     })
 }
 
+/// The entries of one address, in the order of a listing.
+pub(super) fn entries_of(
+    shared: &Shared,
+    mac: IndividualMac,
+    bridge: Option<&Name>,
+) -> Vec<v1::Mac> {
+    let site = shared.site();
+    let fids = (1..u16::try_from(site.tables.fids.len()).unwrap_or(u16::MAX)).map(Fid);
+    let learning = shared.learning.lock();
+    let entries: Vec<EntryView> = fids.filter_map(|fid| learning.learner.get(fid, mac)).collect();
+    drop(learning);
+    let mut macs: Vec<v1::Mac> = entries.iter().filter_map(|entry| message(&site, entry)).collect();
+    macs.retain(|entry| bridge.is_none_or(|bridge| bridge.as_str() == entry.bridge));
+    macs.sort_by(|a, b| (&a.bridge, a.payload_vid, a.vid).cmp(&(&b.bridge, b.payload_vid, b.vid)));
+    macs
+}
+
 /// What a request to flush covers.
 pub(super) fn scope(site: &SiteView, request: &v1::FlushMacsRequest) -> Result<Scope, Failure> {
     let topology = &site.topology;

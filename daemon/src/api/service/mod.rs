@@ -2,6 +2,7 @@
 
 mod accounting;
 mod drops;
+mod events;
 mod macs;
 mod neighbors;
 mod paging;
@@ -14,6 +15,7 @@ mod tunnels;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+pub use events::EventService;
 pub use state::StateService;
 pub(crate) use status::condition;
 pub use suppression::SuppressionService;

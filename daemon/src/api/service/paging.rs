@@ -51,7 +51,7 @@ pub(super) fn shorten(status: &mut v1::Status) {
 }
 
 /// How many of the first entries fit into one answer.
-fn fitting(entries: &[impl Message]) -> usize {
+pub(super) fn fitting(entries: &[impl Message]) -> usize {
     let mut bytes = 0;
     let fits = |entry: &&_| {
         bytes += Message::encoded_len(*entry) + ENTRY_OVERHEAD_BYTES;

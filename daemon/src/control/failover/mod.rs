@@ -6,7 +6,6 @@ mod precompute;
 use std::sync::Arc;
 
 use bridge_model::compile::Leases;
-use bridge_model::text::Readable;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 use failover::announce::vids_of_peer;
@@ -15,7 +14,7 @@ use fwd_worker::{Progress, WorkerHandle};
 
 use self::announcements::Announcer;
 use self::precompute::Precomputed;
-use super::Control;
+use super::{Control, events};
 use crate::drivers::failover::Keeper;
 use crate::state::Shared;
 use crate::state::takeovers::Takeover;
@@ -114,11 +113,7 @@ impl Control {
 
     fn change_leases(&mut self, change: Change) {
         if change.fenced.contains(&self.view.host) {
-            tracing::warn!(
-                longest_stall =
-                    self.failover.keeper.longest_stall().map(Readable).map(tracing::field::display),
-                "this host has lost its leases, and cannot forward until the next assignment"
-            );
+            self.shared.events.record(events::of_fencing(self.failover.keeper.longest_stall()));
         }
         let store = self.site_file.store();
         if store.needs_leases() != change.needs_lease
@@ -140,11 +135,11 @@ impl Control {
         let at = self.shared.wall();
         let Some(takeover) = takeover.of_linked(&self.shared.site().topology) else { return };
         let gateway::Takeover { gateway, vids, from, had_failed, gap } = takeover;
-        tracing::info!(%gateway, %vids, %from, had_failed, gap = %Readable(gap), "took over from another host");
         let timings = &self.shared.timings;
         let takeovers = if had_failed { &timings.after_failure } else { &timings.planned };
         takeovers.note(gap);
         let takeover = Takeover { gateway, vids, from, had_failed, gap, at, outcome: None };
+        self.shared.events.record(events::of_takeover(&takeover));
         self.shared.observed.lock().convergence.note(takeover);
     }
 }

@@ -12,7 +12,7 @@ use fwd::counters::PortSlot;
 use fwd_worker::Links;
 use protocols::lacp::{Action, Data, Event, Group, GroupView, Hold};
 
-use super::Report;
+use super::{MemberChange, Report};
 
 /// A frame to send as it is.
 #[derive(Debug)]
@@ -41,6 +41,8 @@ struct Lag {
 struct Member {
     cell: Arc<LagMember>,
     link: Link,
+    /// It collects and distributes.
+    is_open: bool,
 }
 
 /// All of this host.
@@ -85,6 +87,7 @@ impl Lags {
                 lag.members.entry(interface).or_insert_with(|| Member {
                     cell: cells.member(&table.name, interface),
                     link: Link::Down,
+                    is_open: false,
                 });
             }
             // Members that are gone are told so by their cells.
@@ -203,18 +206,28 @@ impl Lags {
 
     fn handle(&mut self, now: Duration, name: &Name, event: Event<'_>) {
         let Some(lag) = self.lags.get_mut(name) else { return };
+        let mut changed = Vec::new();
         for action in lag.group.handle(now, event) {
             match action {
                 Action::Send { member, frame } => {
                     self.outgoing.push(Outgoing { interface: member, slot: lag.slot, frame });
                 }
-                Action::Data { member, data } => {
-                    if let Some(member) = lag.members.get(&member) {
-                        member.cell.collect(data != Data::Closed);
+                Action::Data { member: interface, data } => {
+                    let Some(member) = lag.members.get_mut(&interface) else { continue };
+                    member.cell.collect(data != Data::Closed);
+                    let is_open = data == Data::Open;
+                    if std::mem::replace(&mut member.is_open, is_open) != is_open {
+                        changed.push((interface, is_open));
                     }
                 }
                 Action::Distribute => lag.cell.distribute(lag.group.distribution()),
             }
+        }
+        for (interface, is_open) in changed {
+            let why_not =
+                || lag.group.view().members.iter().find(|one| one.interface == interface)?.why_not;
+            let change = if is_open { MemberChange::Joined } else { MemberChange::Left(why_not()) };
+            self.reports.push(Report::LagMember { name: name.clone(), interface, change });
         }
         let is_up = lag.group.distribution().member(0).is_some();
         if std::mem::replace(&mut lag.is_up, is_up) != is_up {

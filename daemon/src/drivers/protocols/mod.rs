@@ -35,12 +35,12 @@ use bridge_model::compile::{
 };
 use bridge_model::lacp::Elsewhere;
 use bridge_model::topology::Topology;
-use bridge_model::types::{Epoch, Fid, MemberId, Name, PortId};
+use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId, Name, PortId};
 use cluster::inbox::Inbox;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use fwd::{Live, ProtocolFrame};
 use fwd_worker::{Links, Originator};
-use protocols::lacp::Hold;
+use protocols::lacp::{Hold, WhyNot};
 use protocols::suppression::Seeds;
 use rtrb::Consumer;
 use wire::bfd::Diagnostic;
@@ -185,8 +185,26 @@ pub enum Report {
         /// What a trunk on it has for a link.
         link: Link,
     },
+    /// A member of a LAG is in use, or is no longer.
+    LagMember {
+        /// The LAG.
+        name: Name,
+        /// The member.
+        interface: InterfaceId,
+        /// What it does now.
+        change: MemberChange,
+    },
     /// Down: this host reaches nobody by its underlay, and other gateways may. Up: that is over.
     Uplink(Link),
+}
+
+/// What has become of a member of a LAG.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum MemberChange {
+    /// It collects and distributes.
+    Joined,
+    /// It no longer distributes; without a reason, it was taken out of the LAG.
+    Left(Option<WhyNot>),
 }
 
 /// What the thread is made of.

@@ -97,8 +97,9 @@ impl World {
                     self.hear(actions);
                 }
             }
-            reports.extend(self.lags.reports.drain(..).map(|report| match report {
-                Report::Lag { link, .. } => link,
+            reports.extend(self.lags.reports.drain(..).filter_map(|report| match report {
+                Report::Lag { link, .. } => Some(link),
+                Report::LagMember { .. } => None,
                 other => panic!("{other:?}"),
             }));
         }

@@ -1,0 +1,204 @@
+//! `sluice events`: what has happened on a host, or on all of them.
+
+mod follow;
+pub(super) mod mac_history;
+
+use std::fmt::Write as _;
+use std::io::Write;
+
+use proto::v1::condition::Severity;
+use proto::v1::{Event, EventFilter, ListEventsRequest, ListEventsResponse, MissedEvents};
+use time::OffsetDateTime;
+
+use super::hosts::{self, Body, View};
+use crate::args::{self, Events};
+use crate::client::Client;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::{Colour, Format, Output, Table, Tone, grouped, moment, word};
+
+/// How many events are shown unless the command line says.
+const SHOWN: u16 = 100;
+/// The same before following.
+const SHOWN_BEFORE_FOLLOWING: u16 = 10;
+/// The same with `--since`: as many as one answer has.
+const SHOWN_SINCE: u16 = 10_000;
+/// How many of them may be about MACs, unless those are asked for.
+const MACS_SHOWN: u32 = 20;
+
+/// Lists the newest events, or follows them.
+pub(super) async fn run<W: Write>(
+    client: &Client,
+    given: Events,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let request = request(&given);
+    if given.follow {
+        return follow::run(client, &given.hosts, &request, out).await;
+    }
+    let style = Style {
+        wide: out.format == Format::Wide,
+        with_host: given.hosts.all_hosts,
+        colour: out.colour,
+    };
+    let read = async |host: &Client| -> Result<_, Failure> {
+        let value = newest(host, &request).await?;
+        let names = value.events.iter().map(|event| event.object.clone()).collect();
+        let body = Body::Text(text(&[("", &value)], style));
+        Ok(View { value, names, body, exit: Exit::Ok })
+    };
+    if !given.hosts.all_hosts {
+        return hosts::show(client, &given.hosts, out, read).await;
+    }
+    let answers = hosts::each(client, read).await?;
+    let lists = answers
+        .iter()
+        .filter_map(|one| Some((one.host.as_str(), &one.result.as_ref().ok()?.value)));
+    hosts::report_all(&answers, text(&lists.collect::<Vec<_>>(), style), out)
+}
+
+fn request(given: &Events) -> ListEventsRequest {
+    let timestamp = |time: OffsetDateTime| pbjson_types::Timestamp {
+        seconds: time.unix_timestamp(),
+        nanos: time.nanosecond().cast_signed(),
+    };
+    let severity = match given.severity {
+        None | Some(args::Severity::Info) => Severity::Unspecified,
+        Some(args::Severity::Warning) => Severity::Warning,
+        Some(args::Severity::Error) => Severity::Error,
+    };
+    let filter = EventFilter {
+        kinds: given.kind.iter().map(|kind| kind.name().to_owned()).collect(),
+        actions: given.action.clone(),
+        min_severity: severity.into(),
+        object: given.object.clone().unwrap_or_default(),
+        mac: given.mac.map(|mac| mac.to_string()).unwrap_or_default(),
+        vid: given.vid.map(|vid| vid.get().into()),
+        since: given.since.map(timestamp),
+        until: given.until.map(timestamp),
+    };
+    let wants_macs = given.limit.is_some()
+        || given.mac.is_some()
+        || !given.kind.is_empty()
+        || !given.action.is_empty();
+    let limit = given.limit.unwrap_or(match (given.since, given.follow) {
+        (Some(_), _) => SHOWN_SINCE,
+        (None, true) => SHOWN_BEFORE_FOLLOWING,
+        (None, false) => SHOWN,
+    });
+    ListEventsRequest {
+        filter: Some(filter),
+        limit: limit.into(),
+        after: String::new(),
+        mac_limit: (!wants_macs).then_some(MACS_SHOWN),
+    }
+}
+
+async fn list(client: &Client, request: ListEventsRequest) -> Result<ListEventsResponse, Failure> {
+    let mut service = client.events();
+    client.call("read the events", service.list_events(request)).await
+}
+
+/// Here a limit of 0 means none, and not the API's default.
+async fn newest(
+    client: &Client,
+    request: &ListEventsRequest,
+) -> Result<ListEventsResponse, Failure> {
+    let mut newest =
+        list(client, ListEventsRequest { limit: request.limit.max(1), ..request.clone() }).await?;
+    if request.limit == 0 {
+        newest.omitted += std::mem::take(&mut newest.events).len() as u64;
+    }
+    Ok(newest)
+}
+
+/// How events look in text.
+#[derive(Clone, Copy, Debug)]
+struct Style {
+    wide: bool,
+    with_host: bool,
+    colour: Colour,
+}
+
+impl Style {
+    /// Of a value for each column, those that are shown.
+    fn columns<T>(self, [time, host, severity, what, object, related, message]: [T; 7]) -> Vec<T> {
+        let (host, related) = (self.with_host.then_some(host), self.wide.then_some(related));
+        let all =
+            [Some(time), host, Some(severity), Some(what), Some(object), related, Some(message)];
+        all.into_iter().flatten().collect()
+    }
+
+    fn headings(self) -> Vec<&'static str> {
+        self.columns(["TIME (UTC)", "HOST", "SEVERITY", "EVENT", "OBJECT", "RELATED", "MESSAGE"])
+    }
+
+    fn cells(self, event: &Event) -> Vec<String> {
+        self.columns([
+            time(event),
+            event.host.clone(),
+            word(event.severity().as_str_name(), "SEVERITY_"),
+            format!("{} {}", event.kind, event.action),
+            event.object.clone(),
+            event.related.join(","),
+            event.message.clone(),
+        ])
+    }
+
+    /// The line of `event` in its colour.
+    fn paint(self, event: &Event, line: &str) -> String {
+        match event.severity() {
+            Severity::Error => self.colour.paint(Tone::Bad, line),
+            Severity::Warning => self.colour.paint(Tone::Warning, line),
+            Severity::Info | Severity::Unspecified => Colour::Off.paint(Tone::Good, line),
+        }
+    }
+}
+
+/// To the millisecond: a fail-over takes a few dozen.
+fn time(event: &Event) -> String {
+    event
+        .time
+        .map_or_else(String::new, |time| format!("{}.{:03}", moment(&time), time.nanos / 1_000_000))
+}
+
+fn in_order_of_time(events: &mut [&Event]) {
+    events.sort_by_key(|event| event.time.map(|time| (time.seconds, time.nanos)));
+}
+
+/// `1 event`, `1 200 mac events`.
+fn counted(count: u64, what: &str) -> String {
+    format!("{} {what}{}", grouped(count), if count == 1 { "" } else { "s" })
+}
+
+fn missed(missed: &MissedEvents) -> String {
+    counted(missed.count, &format!("{} event", missed.kind))
+}
+
+/// The lists of some hosts as one timeline, and below it what is not in it.
+fn text(lists: &[(&str, &ListEventsResponse)], style: Style) -> String {
+    let mut events: Vec<&Event> = lists.iter().flat_map(|(_, list)| &list.events).collect();
+    in_order_of_time(&mut events);
+    let mut table = Table::new(&style.headings());
+    for event in &events {
+        table.row(style.cells(event));
+    }
+    let table = table.text();
+    let mut lines = table.lines();
+    let heading = lines.next().filter(|_| !events.is_empty());
+    let mut text = format!("{}\n", heading.unwrap_or("no events"));
+    for (line, event) in lines.zip(&events) {
+        _ = writeln!(text, "{}", style.paint(event, line));
+    }
+    for (host, list) in lists {
+        let host = if host.is_empty() { String::new() } else { format!("{host}: ") };
+        if list.omitted > 0 {
+            let older = counted(list.omitted, "older event");
+            _ = writeln!(text, "-- {host}{older} not shown: use --limit, --kind or --until");
+        }
+        for lost in &list.missed {
+            _ = writeln!(text, "-- {host}{} no longer kept", missed(lost));
+        }
+    }
+    text
+}

@@ -1,0 +1,115 @@
+//! The event thread: the only writer of the event log. It also derives the events that new tables mean.
+
+mod macs;
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use bridge_model::topology::{Kind, ObjectRef, VlanSet};
+
+use self::macs::MacNamer;
+use crate::state::events::{Body, Detail, Event, EventType, News};
+use crate::state::{Shared, SiteView};
+
+/// How long the thread sleeps between two turns.
+const PERIOD: Duration = Duration::from_millis(10);
+/// Changes of MACs that the learner keeps for one turn.
+const HISTORY: usize = 16_384;
+
+/// The thread, until it is dropped.
+#[derive(Debug)]
+pub struct EventThread {
+    stop: Arc<AtomicBool>,
+    thread: Option<JoinHandle<()>>,
+}
+
+/// Starts the thread.
+///
+/// # Errors
+/// The system has no thread left.
+pub fn spawn(shared: Arc<Shared>) -> std::io::Result<EventThread> {
+    shared.learning.lock().learner.keep_history(HISTORY);
+    let message = format!("sluiced {} has started", env!("CARGO_PKG_VERSION"));
+    shared.events.record(Event::new(EventType::HostStarted, "host", message));
+    let stop = Arc::new(AtomicBool::new(false));
+    let stopped = Arc::clone(&stop);
+    let thread = std::thread::Builder::new().name("sluice-events".to_owned());
+    let thread = thread.spawn(move || {
+        let mut macs = MacNamer::new(shared.clock);
+        while !stopped.load(Ordering::Relaxed) {
+            turn(&shared, &mut macs);
+            std::thread::sleep(PERIOD);
+        }
+    })?;
+    Ok(EventThread { stop, thread: Some(thread) })
+}
+
+fn turn(shared: &Shared, macs: &mut MacNamer) {
+    // Read first: its publication is then among the news, or was before.
+    let site = shared.site();
+    let log = &shared.events.log;
+    for (time, news) in shared.events.take_news() {
+        let events = match news {
+            News::Event(event) => vec![event],
+            News::Publication(publication) => {
+                macs.record(&publication.before, &publication.history, log);
+                let mut events = forwarding(&publication.before, &publication.after);
+                events.extend(macs.follow(&publication));
+                events.iter().for_each(Event::log);
+                events
+            }
+        };
+        for event in events {
+            log.write().push(time, Body::Event(Arc::new(event)));
+        }
+    }
+    let mut learning = shared.learning.lock();
+    // Otherwise the records have numbers that `site` does not know, and wait for the next turn.
+    let is_current = learning.learner.epoch() == Some(site.epoch);
+    let history = is_current.then(|| learning.learner.take_history());
+    drop(learning);
+    if let Some(history) = history {
+        macs.record(&site, &history, log);
+    }
+}
+
+/// The VLANs that each trunk has started or stopped to forward.
+fn forwarding(before: &SiteView, after: &SiteView) -> Vec<Event> {
+    let mut events = Vec::new();
+    let changes = [
+        (EventType::ForwardingStopped, "no longer forwards", before, after),
+        (EventType::ForwardingStarted, "forwards", after, before),
+    ];
+    for (what, verb, with, without) in changes {
+        for trunk in with.ports.iter().filter(|port| port.kind == Kind::Trunk) {
+            let other = without.ports.iter().find(|port| port.name == trunk.name);
+            let none = VlanSet::default();
+            let vids = trunk.forwarding.difference(other.map_or(&none, |port| &port.forwarding));
+            if vids.is_empty() {
+                continue;
+            }
+            let message = format!("{} {verb} {}", trunk.name, vlans(&vids));
+            let gateway = ObjectRef::new(Kind::GatewayBridge, &trunk.bridge).to_string();
+            let event = Event::new(what, trunk.object().to_string(), message);
+            events.push(event.related([gateway]).detail(Detail::Vids(Box::new(vids))));
+        }
+    }
+    events
+}
+
+/// `VLAN 10`, `VLANs 10,20-30`.
+pub fn vlans(vids: &VlanSet) -> String {
+    format!("{} {vids}", if vids.len() == 1 { "VLAN" } else { "VLANs" })
+}
+
+impl Drop for EventThread {
+    fn drop(&mut self) {
+        self.stop.store(true, Ordering::Relaxed);
+        if let Some(thread) = self.thread.take() {
+            // It does not panic; and if it has, there is nothing left to stop.
+            let _ = thread.join();
+        }
+    }
+}

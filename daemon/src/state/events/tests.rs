@@ -1,0 +1,153 @@
+use bridge_model::topology::{Kind, ObjectRef};
+use bridge_model::types::{MacAddr, VlanId};
+use proptest::prelude::*;
+
+use super::*;
+
+fn event(what: EventType, object: &str) -> Body {
+    Body::Event(Arc::new(Event::new(what, object, "").related(["trunks/t0".to_owned()])))
+}
+
+fn mac(what: EventType, mac: u64) -> Body {
+    let at = Arc::new(Place {
+        bridge: ObjectRef::new(Kind::Bridge, "web"),
+        port: "t0".parse().unwrap(),
+        object: ObjectRef::new(Kind::Trunk, "t0"),
+        vid: VlanId::new(10).ok(),
+    });
+    let mac = MacAddr::from_u64(mac);
+    Body::Mac(MacEvent { what, cause: Cause::Frame, mac, at, moved_from: None })
+}
+
+fn read(log: &Log, mut cursor: Cursor, filter: &Filter) -> Batch {
+    let mut batch = Batch::default();
+    while cursor != log.end() {
+        log.read(&mut cursor, &log.end(), filter, usize::MAX, &mut batch);
+    }
+    batch
+}
+
+#[test]
+fn a_storm_of_new_macs_pushes_out_neither_links_nor_moves_and_is_counted() {
+    let mut log = Log::new(WallTime(1));
+    let kept = [event(EventType::LinkDown, "interfaces/eth0"), mac(EventType::MacMoved, 1)];
+    for body in &kept {
+        log.push(WallTime(2), body.clone());
+    }
+    let (lane, learned) = (Lane::Kind(EventKind::Mac), mac(EventType::MacLearned, 2));
+    for _ in 0..lane.capacity() + 5 {
+        log.push(WallTime(3), learned.clone());
+    }
+    log.skip(lane, 100, WallTime(4));
+
+    let actions = vec!["down", "moved"];
+    let rare = read(&log, log.start(), &Filter { actions, ..Filter::default() });
+    assert!(rare.entries.iter().map(|entry| &entry.body).eq(&kept));
+    assert_eq!(rare.missed, Missed::new());
+    let all = read(&log, log.start(), &Filter::default());
+    assert_eq!(all.entries.len(), lane.capacity() + 2);
+    assert_eq!(all.missed, Missed::from([(EventKind::Mac, 105)]));
+    assert_eq!(log.mac_losses(), (WallTime(4), 105));
+}
+
+#[test]
+fn every_field_of_a_filter_selects() {
+    let mut log = Log::new(WallTime(0));
+    let down = Event::new(EventType::TunnelDown, "hosts/gw-b", "").severity(Severity::Error);
+    let vids = Detail::Vids(Box::new(VlanId::new(20).into_iter().collect()));
+    let started = Event::new(EventType::ForwardingStarted, "trunks/t1", "").detail(vids);
+    let bodies = [
+        event(EventType::LinkDown, "interfaces/eth0"),
+        Body::Event(Arc::new(down)),
+        Body::Event(Arc::new(started)),
+        mac(EventType::MacLearned, 1),
+        mac(EventType::MacPinned, 2),
+    ];
+    for (time, body) in (0..).zip(bodies) {
+        log.push(WallTime(time), body);
+    }
+    let all = Filter::default;
+    let object = |name: &str| Filter { object: Some(name.to_owned()), ..all() };
+    let cases: [(Filter, &[u64]); 12] = [
+        (all(), &[0, 1, 2, 3, 4]),
+        (Filter { kinds: vec![EventKind::Link, EventKind::Mac], ..all() }, &[0, 3, 4]),
+        (Filter { actions: vec!["down"], ..all() }, &[0, 1]),
+        (Filter { severity: Some(Severity::Warning), ..all() }, &[1, 4]),
+        (object("t0"), &[0, 3, 4]),
+        (object("trunks/t0"), &[0, 3, 4]),
+        (object("bridges/t0"), &[]),
+        (object("web"), &[3, 4]),
+        (Filter { mac: Some(MacAddr::from_u64(2)), ..all() }, &[4]),
+        (Filter { vid: VlanId::new(10).ok(), ..all() }, &[3, 4]),
+        (Filter { vid: VlanId::new(20).ok(), ..all() }, &[2]),
+        (Filter { since: Some(WallTime(1)), until: Some(WallTime(3)), ..all() }, &[1, 2]),
+    ];
+    for (filter, times) in cases {
+        let found = read(&log, log.start(), &filter).entries;
+        assert_eq!(found.iter().map(|entry| entry.time.0).collect::<Vec<_>>(), times, "{filter:?}");
+    }
+}
+
+#[test]
+fn losses_before_the_time_that_a_reader_asks_for_are_not_its_losses() {
+    let mut log = Log::new(WallTime(0));
+    log.skip(Lane::Moves, 7, WallTime(5));
+    let missed = |since| {
+        let filter = Filter { since: Some(WallTime(since)), ..Filter::default() };
+        read(&log, log.start(), &filter).missed.values().sum::<u64>()
+    };
+    assert_eq!((missed(5), missed(6)), (7, 0));
+}
+
+#[test]
+fn a_cursor_is_read_back_and_one_of_an_earlier_daemon_is_recognised() {
+    let (mut log, empty) = (Log::new(WallTime(7)), Log::new(WallTime(7)));
+    log.push(WallTime(8), mac(EventType::MacMoved, 1));
+    let text = log.end().to_string();
+    assert_eq!(log.cursor(&text), Ok(Some(log.end())));
+    assert_eq!(Log::new(WallTime(9)).cursor(&text), Ok(None));
+    for bad in [text.as_str(), "", "7", "7.0", "7.x", "newest"] {
+        assert_eq!(empty.cursor(bad), Err(NotACursor), "{bad}");
+    }
+}
+
+#[test]
+fn the_manual_names_every_event() {
+    let page = include_str!("../../../../docs/ops/events.md");
+    for what in EventType::ALL {
+        let start = format!("| `{}` |", what.kind().name());
+        let mut rows = page.lines().filter(|line| line.starts_with(&start));
+        assert!(rows.any(|row| row.contains(&format!("`{}`", what.action()))), "{what:?}");
+    }
+}
+
+proptest! {
+    #[test]
+    fn whatever_the_steps_a_reader_gets_each_event_once_in_order_or_is_told(
+        steps in prop::collection::vec((0..EventType::ALL.len(), 0..3_u64, 0..3_usize), 0..40),
+    ) {
+        let mut log = Log::new(WallTime(0));
+        let (mut cursor, mut batch) = (log.start(), Batch::default());
+        for (what, lost, more) in &steps {
+            let what = EventType::ALL[*what];
+            log.push(WallTime(1), event(what, "host"));
+            log.skip(Lane::of(what), *lost, WallTime(1));
+            let most = batch.entries.len() + more / 2;
+            log.read(&mut cursor, &log.end(), &Filter::default(), most, &mut batch);
+            prop_assert!(batch.entries.len() <= most);
+        }
+        log.read(&mut cursor, &log.end(), &Filter::default(), usize::MAX, &mut batch);
+
+        prop_assert!(batch.entries.iter().map(|entry| entry.order).eq(0..steps.len() as u64));
+        prop_assert_eq!(batch.missed.values().sum::<u64>(), steps.iter().map(|step| step.1).sum::<u64>());
+    }
+
+    #[test]
+    fn any_text_is_a_cursor_that_can_be_read_from_or_is_refused(text in "0(\\.[01+]){0,12}|\\PC*") {
+        let mut log = Log::new(WallTime(0));
+        log.push(WallTime(1), mac(EventType::MacMoved, 1));
+        if let Ok(Some(cursor)) = log.cursor(&text) {
+            prop_assert!(read(&log, cursor, &Filter::default()).entries.len() <= 1);
+        }
+    }
+}
