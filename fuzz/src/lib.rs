@@ -10,6 +10,7 @@
     reason = "a panic is how a fuzz target says that something does not hold"
 )]
 
+mod authority;
 mod files;
 mod members;
 mod offload;
@@ -21,6 +22,7 @@ mod sealed;
 mod stored;
 mod wire;
 
+pub use authority::authority;
 pub use files::{node, site};
 pub use members::members;
 pub use offload::offload;

@@ -79,6 +79,11 @@ fn messages_of_members_hold_on_every_input_of_the_corpus() {
 }
 
 #[test]
+fn the_authority_filter_holds_on_every_input_of_the_corpus() {
+    replay_seeded(fuzz::authority, "authority");
+}
+
+#[test]
 fn rest_holds_on_every_input_of_the_corpus() {
     let server = fuzz::Rest::start();
     replay_seeded(|input| server.request(input), "rest");

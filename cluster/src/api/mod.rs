@@ -16,6 +16,7 @@
 //! It must not know workers, frames or how commands are ordered.
 
 mod admin;
+mod authority;
 mod backend;
 mod caller;
 mod config;
@@ -37,6 +38,7 @@ use proto::failure::Failure;
 use proto::v1;
 
 pub use admin::ClusterService;
+pub use authority::AuthorityFilter;
 pub use backend::Backend;
 pub use config::{ConfigService, StreamPermit, exceeded, read_whole, truncated};
 pub use failures::{not_found, site as site_mistakes};

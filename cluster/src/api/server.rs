@@ -1,4 +1,4 @@
-//! Serves the API on a listener: our services, those that the caller adds, health, reflection, and the
+//! Serves the API on a listener: our services, those that the caller adds, health, reflection, the
 //! same over REST.
 
 use std::io;
@@ -32,7 +32,9 @@ use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
 
 use super::credentials::CredentialsService;
-use super::{Backend, ClusterService, ConfigService, LocalHost, Relay, relay, rest};
+use super::{
+    Backend, ClusterService, ConfigService, LocalHost, Relay, authority, relay, rest, web,
+};
 
 /// Streams that a client opened and reset before they were taken: more are an attack (CVE-2023-44487).
 const PENDING_RESETS: usize = 64;
@@ -187,7 +189,7 @@ impl Api {
                 let listener = tokio::net::UnixListener::from_std(listener)?;
                 Ok(self.serve_on(UnixListenerStream::new(listener).map_ok(|stream| {
                     let origin = stream.connect_info();
-                    Connection::new(stream, origin)
+                    Connection::new(authority::filtered(stream), origin)
                 })))
             }
             Listener::Remote { listener, tls, refusals } => {
