@@ -3,7 +3,11 @@
 
 mod body;
 mod bounded;
+mod openapi;
 mod query;
+mod routes;
+
+use std::sync::LazyLock;
 
 use axum::Router;
 use axum::body::{Body, Bytes};
@@ -14,12 +18,11 @@ use axum::http::request::Parts;
 use axum::http::{HeaderMap, StatusCode};
 use axum::middleware::{Next, from_fn};
 use axum::response::{IntoResponse, Response};
-use axum::routing::{get, post};
 use bridge_model::text::Quoted;
 use bridge_model::topology::Kind;
 use cluster_security::authenticate::read_to_end;
 use cluster_security::json::{error, error_body, response};
-use prost::Name;
+use prost::{Message, Name};
 use proto::failure::Failure;
 use proto::field::bad;
 use proto::limits::{APPLY_REQUEST_BYTES, REQUEST_BYTES};
@@ -33,14 +36,16 @@ use tonic::{Request, Status};
 
 use self::body::body;
 use self::query::Query;
+use super::caller::caller;
 use super::config::Room;
-use super::{ClusterService, ConfigService};
+use super::{ClusterService, ConfigService, Reading, Relay};
 
 /// What the handlers work with.
 #[derive(Clone, Debug)]
 struct Services {
     config: ConfigService,
     cluster: ClusterService,
+    relay: Relay,
 }
 
 /// What a handler answers.
@@ -62,23 +67,18 @@ impl IntoResponse for Refusal {
 }
 
 /// The routes.
-pub(super) fn router(config: ConfigService, cluster: ClusterService) -> Router {
-    Router::new()
-        .route("/healthz", get(healthz))
-        .route("/v1:apply", post(apply))
-        .route("/v1:reload", post(reload))
-        .route("/v1:batchChange", post(batch))
-        .route("/v1:confirm", post(confirm))
-        .route("/v1:rollback", post(rollback))
-        .route("/v1:export", get(export))
-        .route("/v1:watch", get(watch))
-        .route("/v1/revisions", get(revisions))
-        .route("/v1/cluster", get(cluster_overview))
-        .route("/v1/{collection}", get(list).post(create))
-        .route("/v1/{collection}/{*id}", get(fetch).patch(update).delete(remove))
+pub(super) fn router(config: ConfigService, cluster: ClusterService, relay: Relay) -> Router {
+    let routes = routes::all().into_iter();
+    routes
+        .fold(Router::new(), |router, route| router.route(route.path, route.handler))
         .route_layer(from_fn(require_utf8_path))
         .method_not_allowed_fallback(wrong_method)
-        .with_state(Services { config, cluster })
+        .with_state(Services { config, cluster, relay })
+}
+
+#[cfg(test)]
+pub(super) fn route_count() -> usize {
+    routes::all().len()
 }
 
 /// The answer to what nobody has: as gRPC to a gRPC client, as JSON to others.
@@ -106,7 +106,8 @@ async fn require_utf8_path(
     error(&bad("path", &"its percent-encoded bytes are not UTF-8").into())
 }
 
-async fn wrong_method(request: HttpRequest) -> Response {
+/// The answer to a method that a known path does not have.
+pub(super) async fn wrong_method(request: HttpRequest) -> Response {
     let message = format!("{} is not allowed on {}", request.method(), request.uri().path());
     read_to_end(request.into_body()).await;
     let mut response = error(&Status::unimplemented(message));
@@ -153,6 +154,26 @@ async fn posted<T: DeserializeOwned + Name, A: Serialize>(
 
 async fn healthz(State(services): State<Services>) -> (StatusCode, String) {
     super::health::probe(&services.cluster.conditions())
+}
+
+async fn description() -> Response {
+    static TEXT: LazyLock<String> = LazyLock::new(|| openapi::document().to_string());
+    response(StatusCode::OK, TEXT.clone().into_bytes())
+}
+
+/// Answers `method`, which reads the state of this host or of the one that the query names.
+async fn host_state<Q, A>(services: Services, method: &'static str, parts: Parts) -> Answer
+where
+    Q: Name + DeserializeOwned,
+    A: Message + Default + Serialize,
+{
+    let query = Query::new(&parts)?;
+    let (host, request) = (query.text(query::HOST), query.message::<Q>()?);
+    query.end()?;
+    let (caller, method) = (caller(&parts.extensions)?, routes::grpc_path(method));
+    let reading = Reading { caller: &caller, host: &host, method: &method };
+    let answer: A = services.relay.read(reading, &request).await?;
+    json(StatusCode::OK, &answer)
 }
 
 async fn apply(State(services): State<Services>, request: HttpRequest) -> Answer {

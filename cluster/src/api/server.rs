@@ -206,7 +206,7 @@ impl Api {
         S: AsyncRead + AsyncWrite + Unpin + Send + 'static,
         O: Clone + Unpin + Send + Sync + 'static,
     {
-        let rest = rest::router(self.config.clone(), self.cluster.clone());
+        let rest = rest::router(self.config.clone(), self.cluster.clone(), self.relay.clone());
         // What neither has is answered by gRPC or REST, as the request is one of the two.
         let routes = self.routes.clone().into_axum_router().fallback(rest::unknown);
         let routes =

@@ -6,5 +6,6 @@ mod limits;
 mod limits_page;
 mod metadata;
 mod objects;
+mod openapi;
 mod rest;
 mod watching;

@@ -11,6 +11,7 @@ use prost::Name;
 use proto::failure::BadField;
 use proto::field::bad;
 use serde::de::DeserializeOwned;
+use serde_json::Value;
 
 use self::canonical::Canonical;
 
@@ -27,7 +28,16 @@ pub(super) fn text(bytes: &[u8]) -> Result<String, BadField> {
 pub(super) fn body<T: DeserializeOwned + Name>(bytes: &[u8]) -> Result<T, BadField> {
     let text = text(if bytes.is_empty() { b"{}" } else { bytes })?;
     let objects = screen::count_objects(&text).map_err(|why| bad("body", &why))?;
-    let mut written = serde_json::from_str(&text).map_err(|why| bad("body", &why))?;
+    let written = serde_json::from_str(&text).map_err(|why| bad("body", &why))?;
+    message(written, objects, "body")
+}
+
+/// The message that is written as so many JSON `objects` in this `part` of a request.
+pub(super) fn message<T: DeserializeOwned + Name>(
+    mut written: Value,
+    objects: usize,
+    part: &str,
+) -> Result<T, BadField> {
     Canonical { objects }.message(&T::full_name(), &mut written, "")?;
     serde_json::from_value(written).map_err(|why| {
         // The library repeats the value, whatever its length, before it says what it expected.
@@ -38,7 +48,7 @@ pub(super) fn body<T: DeserializeOwned + Name>(bytes: &[u8]) -> Result<T, BadFie
             }
             None => Shortened(&why).to_string(),
         };
-        bad("body", &why)
+        bad(part, &why)
     })
 }
 

@@ -6,16 +6,30 @@ use std::collections::{BTreeMap, BTreeSet};
 use axum::extract::Query as Pairs;
 use axum::http::request::Parts;
 use bridge_model::text::{BareNumber, Quoted, parse_bool, parse_duration};
+use prost::Name;
 use proto::failure::BadField;
 use proto::field::bad;
+use proto::messages::{self, Field, FieldType};
+use serde::Deserialize as _;
+use serde::de::DeserializeOwned;
+use serde_json::{Value, json};
 
-use super::body::unknown;
+use super::body::{self, unknown};
+
+/// The parameter that names the member whose state is read.
+pub(super) const HOST: &str = "host";
+
+/// The parameters that stand for a field of a request: itself or, if it is a message such as a filter, its fields.
+pub(super) fn spread(field: &'static Field) -> &'static [Field] {
+    field.message.as_deref().map_or(std::slice::from_ref(field), messages::fields)
+}
 
 /// The query of a request. What is asked for is noted, so that [`Query::end`] knows what nobody asks for.
 #[derive(Debug)]
 pub(super) struct Query {
     given: BTreeMap<String, Vec<String>>,
     known: RefCell<BTreeSet<&'static str>>,
+    lists: RefCell<BTreeSet<&'static str>>,
 }
 
 impl Query {
@@ -27,12 +41,13 @@ impl Query {
         for (name, value) in pairs {
             given.entry(name).or_default().push(value);
         }
-        Ok(Self { given, known: RefCell::default() })
+        Ok(Self { given, known: RefCell::default(), lists: RefCell::default() })
     }
 
     /// Every value of a list; each may hold several with commas between them.
     pub(super) fn texts(&self, name: &'static str) -> Vec<String> {
         self.known.borrow_mut().insert(name);
+        self.lists.borrow_mut().insert(name);
         let given = self.given.get(name).into_iter().flatten();
         given.flat_map(|text| text.split(',')).map(str::to_owned).collect()
     }
@@ -77,6 +92,41 @@ impl Query {
         Ok(Some(read.into()))
     }
 
+    /// A request whose fields are all in the query, spelt as a body may spell them.
+    pub(super) fn message<T: DeserializeOwned + Name>(&self) -> Result<T, BadField> {
+        let mut written = json!({});
+        for outer in messages::fields(&T::full_name()) {
+            for field in spread(outer) {
+                let Some(value) = self.value(field)? else { continue };
+                let parent =
+                    if outer.message.is_some() { &mut written[&outer.json] } else { &mut written };
+                parent[&field.json] = value;
+            }
+        }
+        body::message(written, 1, "query")
+    }
+
+    /// The value of a field. One that is empty counts as not given, unless it is a flag.
+    fn value(&self, field: &'static Field) -> Result<Option<Value>, BadField> {
+        let name = field.json.as_str();
+        let text = self.text(name);
+        Ok(if field.field_type == FieldType::Bool && self.given.contains_key(name) {
+            Some(self.flag(name)?.into())
+        } else if text.is_empty() {
+            None
+        } else if field.is_list {
+            Some(self.texts(name).into())
+        } else if field.field_type == FieldType::Other {
+            // A query has no bytes or floats, so this is a time. The library's refusal would not name it.
+            let why = format!("{} is not a time such as 2026-01-31T23:59:00Z", Quoted(&text));
+            let time = Value::from(text);
+            pbjson_types::Timestamp::deserialize(&time).map_err(|_| bad(name, &why))?;
+            Some(time)
+        } else {
+            Some(text.into())
+        })
+    }
+
     /// Refuses what nobody asked for: a misspelt `validateOnly` must not change anything.
     pub(super) fn end(&self) -> Result<(), BadField> {
         let known = self.known.borrow();
@@ -84,7 +134,7 @@ impl Query {
             if !known.contains(name.as_str()) {
                 return Err(unknown(name, name, known.iter().copied()));
             }
-            if values.len() > 1 && name != "kinds" {
+            if values.len() > 1 && !self.lists.borrow().contains(name.as_str()) {
                 return Err(bad(name, &"given more than once"));
             }
         }

@@ -1,0 +1,136 @@
+//! Every route of REST, once: the router and the OpenAPI description are both made from this table.
+
+use axum::extract::State;
+use axum::handler::Handler;
+use axum::http::request::Parts;
+use axum::routing::{MethodFilter, MethodRouter, on};
+use prost::{Message, Name};
+use proto::v1;
+use serde::Serialize;
+use serde::de::DeserializeOwned;
+
+use super::Services;
+
+/// An HTTP method on a path.
+pub(super) struct Route {
+    pub(super) verb: Verb,
+    /// As axum writes it.
+    pub(super) path: &'static str,
+    pub(super) meaning: Meaning,
+    pub(super) handler: MethodRouter<Services>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Verb {
+    Get,
+    Post,
+    Patch,
+    Delete,
+}
+
+/// What a route stands for.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Meaning {
+    /// A method of package `sluice.v1`, as `Service/Method`.
+    Rpc(&'static str, Input),
+    Health,
+    Description,
+}
+
+/// Where the fields of a method's request are, apart from those in the path.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Input {
+    /// In the query.
+    Query,
+    /// In the query, with `host` for the member that is to answer.
+    HostQuery,
+    /// In the body.
+    Body,
+    /// In the body; or `document` is the body, as YAML, and the others are in the query.
+    Document,
+    /// `resource` is the body, and the others are in the query.
+    Resource,
+}
+
+/// The routes.
+pub(super) fn all() -> Vec<Route> {
+    use Input::{Body, Document, Query, Resource};
+    use Meaning::Rpc;
+    use Verb::{Delete, Get, Patch, Post};
+    const COLLECTION: &str = "/v1/{collection}";
+    const OBJECT: &str = "/v1/{collection}/{*id}";
+    let mut routes = vec![
+        route(Get, "/healthz", Meaning::Health, super::healthz),
+        route(Get, "/openapi.json", Meaning::Description, super::description),
+        route(Post, "/v1:apply", Rpc("GatewayConfig/Apply", Document), super::apply),
+        route(Post, "/v1:reload", Rpc("GatewayConfig/Reload", Body), super::reload),
+        route(Post, "/v1:batchChange", Rpc("GatewayConfig/BatchChange", Body), super::batch),
+        route(Post, "/v1:confirm", Rpc("GatewayConfig/Confirm", Body), super::confirm),
+        route(Post, "/v1:rollback", Rpc("GatewayConfig/Rollback", Body), super::rollback),
+        route(Get, "/v1:export", Rpc("GatewayConfig/Export", Query), super::export),
+        route(Get, "/v1:watch", Rpc("GatewayConfig/Watch", Query), super::watch),
+        route(Get, "/v1/revisions", Rpc("GatewayConfig/ListRevisions", Query), super::revisions),
+        route(Get, "/v1/cluster", Rpc("GatewayCluster/GetCluster", Query), super::cluster_overview),
+        route(Get, COLLECTION, Rpc("GatewayConfig/ListResources", Query), super::list),
+        route(Post, COLLECTION, Rpc("GatewayConfig/CreateResource", Resource), super::create),
+        route(Get, OBJECT, Rpc("GatewayConfig/GetResource", Query), super::fetch),
+        route(Patch, OBJECT, Rpc("GatewayConfig/UpdateResource", Resource), super::update),
+        route(Delete, OBJECT, Rpc("GatewayConfig/DeleteResource", Query), super::remove),
+    ];
+    routes.extend(host_state());
+    routes
+}
+
+/// The routes that read the state of one host. No path may be that of a collection, such as `tunnels`.
+fn host_state() -> Vec<Route> {
+    macro_rules! reads {
+        ($($path:literal => $method:literal ($request:ident) -> $answer:ident;)*) => {
+            vec![$(read::<v1::$request, v1::$answer>($path, $method)),*]
+        };
+    }
+    reads! {
+        "/v1/status" => "GatewayState/GetStatus"(GetStatusRequest) -> Status;
+        "/v1/ports" => "GatewayState/ListPorts"(ListPortsRequest) -> ListPortsResponse;
+        "/v1/interfaces" => "GatewayState/ListInterfaces"(ListInterfacesRequest) -> ListInterfacesResponse;
+        "/v1/macs" => "GatewayState/ListMacs"(ListMacsRequest) -> ListMacsResponse;
+        "/v1/drops" => "GatewayState/ListDrops"(ListDropsRequest) -> ListDropsResponse;
+        "/v1/accounting" => "GatewayState/GetAccounting"(GetAccountingRequest) -> Accounting;
+        "/v1/neighbors" => "GatewayState/ListNeighbors"(ListNeighborsRequest) -> ListNeighborsResponse;
+        "/v1/peers" => "GatewayState/ListTunnels"(ListTunnelsRequest) -> ListTunnelsResponse;
+        "/v1/underlay" => "GatewayState/ListUnderlay"(ListUnderlayRequest) -> ListUnderlayResponse;
+        "/v1/suppressionEntries" => "GatewaySuppression/ListSuppressionEntries"(ListSuppressionEntriesRequest) -> ListSuppressionEntriesResponse;
+        "/v1/events" => "GatewayEvents/ListEvents"(ListEventsRequest) -> ListEventsResponse;
+        "/v1/macHistory" => "GatewayEvents/ListMacHistory"(ListMacHistoryRequest) -> ListMacHistoryResponse;
+    }
+}
+
+fn route<T: 'static>(
+    verb: Verb,
+    path: &'static str,
+    meaning: Meaning,
+    handler: impl Handler<T, Services>,
+) -> Route {
+    let filter = match verb {
+        Verb::Get => MethodFilter::GET,
+        Verb::Post => MethodFilter::POST,
+        Verb::Patch => MethodFilter::PATCH,
+        Verb::Delete => MethodFilter::DELETE,
+    };
+    Route { verb, path, meaning, handler: on(filter, handler) }
+}
+
+fn read<Q, A>(path: &'static str, method: &'static str) -> Route
+where
+    Q: Name + DeserializeOwned + 'static,
+    A: Message + Default + Serialize + 'static,
+{
+    let handler = move |State(services): State<Services>, parts: Parts| {
+        super::host_state::<Q, A>(services, method, parts)
+    };
+    route(Verb::Get, path, Meaning::Rpc(method, Input::HostQuery), handler)
+}
+
+/// The gRPC path of a method that the table names.
+pub(super) fn grpc_path(method: &str) -> String {
+    format!("/sluice.v1.{method}")
+}
