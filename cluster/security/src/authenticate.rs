@@ -157,6 +157,11 @@ impl Authenticator {
             .ok_or_else(|| unknown("the origin of the request is unknown"))?;
         let credential = Credential::shown(&origin, request.headers())?;
         let caller = self.identify(&credential, origin.remote())?;
+        if is_sent_for_another_site(request) && !matches!(credential, Credential::Token(_)) {
+            return Err(unknown(
+                "a page of another site made a browser send this request: only a token counts for it",
+            ));
+        }
         let path = request.uri().path();
         let allowed = if roles::needed(path).is_some() {
             roles::authorise(path, &caller)
@@ -222,6 +227,14 @@ fn bearer(headers: &HeaderMap) -> Result<TokenDigest, Failure> {
 fn bearer_text(value: &HeaderValue) -> Option<&str> {
     let (scheme, token) = value.to_str().ok()?.split_once(' ')?;
     scheme.eq_ignore_ascii_case("bearer").then(|| token.trim())
+}
+
+/// A browser presents its certificate whichever page makes it send a request (cross-site request
+/// forgery). That page cannot read the answer, so only requests that may change something matter.
+fn is_sent_for_another_site<B>(request: &Request<B>) -> bool {
+    let site = request.headers().get("sec-fetch-site");
+    !request.method().is_safe()
+        && site.is_some_and(|site| site == "cross-site" || site == "same-site")
 }
 
 fn is_grpc(headers: &HeaderMap) -> bool {

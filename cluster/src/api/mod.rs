@@ -27,6 +27,7 @@ mod page;
 mod relay;
 mod rest;
 mod server;
+mod web;
 mod wire;
 
 use std::sync::Arc;

@@ -1,5 +1,5 @@
 //! Serves the API on a listener: our services, those that the caller adds, health, reflection, the
-//! same over REST.
+//! same over REST, and the web page.
 
 use std::io;
 use std::os::unix::net::UnixListener;
@@ -30,6 +30,7 @@ use tonic::transport::Server;
 use tonic::transport::server::Connected as _;
 use tonic_health::ServingStatus;
 use tonic_health::server::HealthReporter;
+use tower::Layer as _;
 
 use super::credentials::CredentialsService;
 use super::{
@@ -211,6 +212,9 @@ impl Api {
         let routes = self.routes.clone().into_axum_router().fallback(rest::unknown);
         let routes =
             routes.layer(from_fn_with_state(self.relay.clone(), relay::by_host)).merge(rest);
+        // Only the files of the web page need no credential.
+        let guarded = self.authenticator.layer().layer(routes.with_state::<()>(()));
+        let routes = web::router().fallback_service(guarded);
         let (stop, mut stopped) = watch::channel(false);
         let slots = Arc::new(Semaphore::new(CONNECTIONS));
         // Who comes when all are taken waits in the system's queue.
@@ -229,7 +233,6 @@ impl Api {
             .http2_max_header_list_size(HEADERS)
             .http2_keepalive_interval(Some(KEEPALIVE_INTERVAL))
             .http2_keepalive_timeout(Some(KEEPALIVE_TIMEOUT))
-            .layer(self.authenticator.layer())
             .add_routes(Routes::from(routes));
         let task = tokio::spawn(router.serve_with_incoming_shutdown(incoming, async move {
             // That the other end is gone means the same as a signal.

@@ -9,3 +9,4 @@ mod objects;
 mod openapi;
 mod rest;
 mod watching;
+mod web;
