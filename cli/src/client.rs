@@ -32,6 +32,7 @@ use x509_parser::pem::parse_x509_pem;
 
 use crate::args::Access;
 use crate::failure::Failure;
+use crate::output::Progress;
 
 /// Where the daemon of this host listens.
 pub(crate) const DEFAULT_ENDPOINT: &str = "unix:/run/sluice/sluiced.sock";
@@ -200,12 +201,14 @@ impl Client {
         GatewayTraceClient::new(self.channel.clone()).max_decoding_message_size(MESSAGE_OCTETS_MAX)
     }
 
-    /// Waits for an answer, no longer than `--timeout`. `task` says in the error what was tried.
+    /// Waits for an answer, no longer than `--timeout`. `task` says what is tried: in the error, and beside
+    /// a spinner if the answer is slow.
     pub(crate) async fn call<T>(
         &self,
         task: &str,
         answer: impl Future<Output = Result<Response<T>, Status>>,
     ) -> Result<T, Failure> {
+        let _progress = Progress::start(task);
         let answer = tokio::time::timeout(self.limit, answer).await.map_err(|_| self.late(task))?;
         let status = match answer {
             Ok(response) if self.is_of_host(response.metadata()) => {

@@ -15,7 +15,7 @@ use crate::args::Failover;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{OUTCOME, Output, Report, Table, gap, outage, outcome, vid_ranges};
+use crate::output::{OUTCOME, Output, Progress, Report, Table, gap, outage, outcome, vid_ranges};
 
 /// Between two questions.
 const PERIOD: Duration = Duration::from_millis(100);
@@ -73,19 +73,23 @@ pub(super) async fn failover<W: Write>(
     let request = DrillFailoverRequest { target };
     let answer = client.call(&task, service.drill_failover(request)).await?;
     let wanted = vids(&answer.vlans);
+    let progress = Progress::start("VLANs taken over and watched");
     let converged = async {
         loop {
             let mut newer = takeovers(&cluster(client).await?);
             newer
                 .retain(|by| by.takeover.outcome.is_some() && !before.iter().any(|old| old.is(by)));
             let vlans = newer.iter().filter_map(|by| by.takeover.vlans.clone());
-            if vids(&vlans.collect::<Vec<_>>()).is_superset(&wanted) {
+            let taken = vids(&vlans.collect::<Vec<_>>()).intersection(&wanted).count();
+            progress.count(taken, wanted.len() as u64);
+            if taken == wanted.len() {
                 return Ok::<_, Failure>(newer);
             }
             tokio::time::sleep(PERIOD).await;
         }
     };
     let converged = tokio::time::timeout(client.limit() + expected, converged).await;
+    drop(progress);
     let takeovers =
         converged.map_err(|_| client.late("wait until all its VLANs are taken over"))??;
     let is_good = |by: &By| gap(&by.takeover) <= aim && by.duplicates() == 0;

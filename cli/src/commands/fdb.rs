@@ -16,7 +16,7 @@ use crate::args::{Fdb, FdbAdd, FdbDel, FdbFlush, FdbShow};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Format, Output, Report, Table, grouped, span};
+use crate::output::{Format, Output, Progress, Report, Table, grouped, span};
 
 /// Shows or changes the MAC tables.
 pub(super) async fn run<W: Write>(
@@ -67,11 +67,13 @@ async fn read(
 ) -> Result<View<ListMacsResponse>, Failure> {
     let mut state = client.state();
     let mut all = ListMacsResponse::default();
+    let progress = Progress::start("read the MAC tables");
     loop {
         let page_token = std::mem::take(&mut all.next_page_token);
         let request = ListMacsRequest { page_token, ..filter.clone() };
         let page = client.call("read the MAC tables", state.list_macs(request)).await?;
         all.macs.extend(page.macs);
+        progress.count(all.macs.len(), page.total_size);
         all.revision = page.revision;
         all.total_size = page.total_size;
         all.next_page_token = page.next_page_token;

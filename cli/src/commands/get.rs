@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::kind::{self, Kind};
-use crate::output::{Format, Output, Report, Table, exact_span, vid_ranges, word, yes};
+use crate::output::{Format, Output, Progress, Report, Table, exact_span, vid_ranges, word, yes};
 
 /// Shows one object, or all of a kind.
 pub(super) async fn run<W: Write>(
@@ -80,6 +80,7 @@ pub(super) fn model(resource: &Resource) -> Result<Object, Failure> {
 /// Reads all objects of a kind, page by page.
 pub(super) async fn list(client: &Client, kind: Kind) -> Result<ListResourcesResponse, Failure> {
     let task = format!("list {}", kind.collection());
+    let progress = Progress::start(&task);
     let mut config = client.config();
     let mut all = ListResourcesResponse::default();
     loop {
@@ -90,6 +91,7 @@ pub(super) async fn list(client: &Client, kind: Kind) -> Result<ListResourcesRes
         };
         let page = client.call(&task, config.list_resources(request)).await?;
         all.resources.extend(page.resources);
+        progress.say(&format!("{task}: {} so far", all.resources.len()));
         all.revision = page.revision;
         all.next_page_token = page.next_page_token;
         if all.next_page_token.is_empty() {

@@ -12,7 +12,7 @@ use crate::args::{Suppression, SuppressionFlush, SuppressionShow};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, Report, Table, grouped, span, word, yes};
+use crate::output::{Output, Progress, Report, Table, grouped, span, word, yes};
 
 /// Shows or flushes the entries.
 pub(super) async fn run<W: Write>(
@@ -52,12 +52,14 @@ async fn read(
 ) -> Result<View<ListSuppressionEntriesResponse>, Failure> {
     let mut service = client.suppression();
     let mut all = ListSuppressionEntriesResponse::default();
+    let progress = Progress::start("read the suppression entries");
     loop {
         let page_token = std::mem::take(&mut all.next_page_token);
         let request = ListSuppressionEntriesRequest { page_token, ..filter.clone() };
         let answer = service.list_suppression_entries(request);
         let page = client.call("read the suppression entries", answer).await?;
         all.entries.extend(page.entries);
+        progress.count(all.entries.len(), page.total_size);
         all.total_size = page.total_size;
         all.next_page_token = page.next_page_token;
         if all.next_page_token.is_empty() {

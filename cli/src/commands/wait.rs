@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::kind::{Kind, resource_name};
-use crate::output::{Output, Report, span};
+use crate::output::{Output, Progress, Report, span};
 
 /// Between two questions: short against a person's patience, long against what a question costs.
 const PERIOD: Duration = Duration::from_millis(50);
@@ -56,13 +56,15 @@ pub(super) async fn run<W: Write>(
         names.push("site".to_owned());
     }
     let task = format!("wait until {} is programmed", names.join(", "));
+    let progress = Progress::start(&task);
     let mut behind = Vec::new();
     let reached = tokio::time::timeout(client.limit(), async {
         if objects.is_empty() {
-            return site(client, &mut behind).await;
+            return site(client, &mut behind, &progress).await;
         }
         let mut revision = 0;
-        for (kind, name) in objects {
+        for (done, (kind, name)) in objects.into_iter().enumerate() {
+            progress.count(done, names.len() as u64);
             revision = object(client, kind, &name, &mut behind).await?.max(revision);
         }
         Ok(revision)
@@ -75,6 +77,7 @@ pub(super) async fn run<W: Write>(
             return Err(Failure::NotReached { task, limit: client.limit(), reasons });
         }
     };
+    drop(progress);
     let text = names.iter().fold(String::new(), |mut text, name| {
         _ = writeln!(text, "{name} programmed   revision {revision}");
         text
@@ -108,7 +111,11 @@ async fn object(
 }
 
 /// Waits for the whole site; `behind` as for [`object`].
-async fn site(client: &Client, behind: &mut Vec<HostProgress>) -> Result<u64, Failure> {
+async fn site(
+    client: &Client,
+    behind: &mut Vec<HostProgress>,
+    progress: &Progress,
+) -> Result<u64, Failure> {
     loop {
         let mut state = client.state();
         let status = client.call("read the status", state.get_status(GetStatusRequest {})).await?;
@@ -121,6 +128,11 @@ async fn site(client: &Client, behind: &mut Vec<HostProgress>) -> Result<u64, Fa
         if behind.is_empty() {
             return Ok(wanted);
         }
+        let hosts = cluster.members.iter().filter(|member| member.role() != MemberRole::Witness);
+        let hosts = hosts.count().max(behind.len());
+        let names: Vec<_> = behind.iter().map(|host| host.host.as_str()).collect();
+        progress.count(hosts - behind.len(), hosts as u64);
+        progress.say(&format!("hosts run revision {wanted}; waiting for {}", names.join(", ")));
         tokio::time::sleep(PERIOD).await;
     }
 }

@@ -4,6 +4,7 @@
 //! text that a person reads. So no format can say more than another by accident.
 
 mod escape;
+mod progress;
 mod table;
 mod text;
 
@@ -13,6 +14,7 @@ use bridge_model::text::Escaped;
 use serde::Serialize;
 
 pub(crate) use self::escape::{indented, json as escaped_json, lines as escaped_lines};
+pub(crate) use self::progress::Progress;
 pub(crate) use self::table::Table;
 pub(crate) use self::text::{
     OUTCOME, duration, exact_span, gap, grouped, moment, octets, outage, outcome, rate, span,

@@ -6,12 +6,13 @@ use std::path::Path;
 use proto::limits::SNAPSHOT_BYTES;
 use proto::v1::{HashStateRequest, SnapshotChunk, SnapshotRequest};
 use serde::Serialize;
+use tokio_stream::StreamExt as _;
 
 use super::super::apply::differences_text;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, Report, Table, octets};
+use crate::output::{Output, Progress, Report, Table, octets};
 
 /// How much of a snapshot is sent at once.
 const CHUNK_OCTETS: usize = 256 << 10;
@@ -33,6 +34,7 @@ pub(super) async fn snapshot<W: Write>(
 ) -> Result<Exit, Failure> {
     let mut service = client.cluster();
     let task = "save the cluster's state";
+    let progress = Progress::start(task);
     let mut stream = client.call(task, service.snapshot(SnapshotRequest {})).await?;
     let (mut content, mut digest) = (Vec::new(), Vec::new());
     loop {
@@ -43,7 +45,9 @@ pub(super) async fn snapshot<W: Write>(
         let Some(chunk) = next else { break };
         content.extend_from_slice(&chunk.data);
         digest = chunk.sha256.to_vec();
+        progress.say(&format!("{task}: {}", octets(content.len() as u64)));
     }
+    drop(progress);
     if digest.len() != DIGEST_OCTETS {
         return Err(Failure::Incomplete { what: "the snapshot" });
     }
@@ -89,7 +93,14 @@ pub(super) async fn restore<W: Write>(
     });
     let mut service = client.cluster();
     let task = format!("restore {}", file.display());
-    let answer = client.call(&task, service.restore(tokio_stream::iter(chunks))).await?;
+    let progress = Progress::start(&task);
+    let sent = progress.transfer(data.len());
+    let chunks = tokio_stream::iter(chunks).map(move |chunk| {
+        sent(chunk.data.len());
+        chunk
+    });
+    let answer = client.call(&task, service.restore(chunks)).await?;
+    drop(progress);
     let (revision, differences) = (answer.revision, answer.differences);
     let text = if validate_only {
         format!("{differences} objects would change; nothing was changed (--dry-run)\n")
