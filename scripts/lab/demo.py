@@ -1,4 +1,4 @@
-"""The demo: both walks of the blog that the project started from, and what an operator does next.
+"""The demo: a fail-over, both walks of the blog that the project started from, and what an operator does next.
 
 Every verdict rests on captures of the wires: the switch records what crosses each of its ports, the
 fabric what crosses the cable of each host, and each virtual machine's device is captured in its own
@@ -11,7 +11,7 @@ import shutil
 import signal
 import sys
 
-from . import demo_cluster, netns
+from . import demo_cluster, demo_redundancy, netns
 from .gateway import describe_mac
 from .netns import PATIENCE, Lab, LabError, run
 from .report import Report, last_line
@@ -277,6 +277,12 @@ def _a_drop_explained(report, network):
     report.check("the frame was dropped, and counted as vlan_unknown on trunk0",
                  ping.returncode != 0 and counted, gateway.drops())
     report.check("a sample of it was kept", bool(sample), "no sample in `sluice drops -o json`")
+    trace = ("trace", "--in", "trunk0", "--vlan", "30", "--src", SERVERS["server3"][2])
+    traced = gateway.cli(*trace, check=False)
+    report.block(f"gw-a$ sluice {' '.join(trace)}\n{traced.stdout}{traced.stderr}")
+    report.check("a trace of such a frame ends in the same drop, with exit code 11",
+                 traced.returncode == 11 and "vlan_unknown" in last_line(traced.stdout, "VERDICT"),
+                 f"exit code {traced.returncode}")
 
 
 def _accounting(report, network):
@@ -334,11 +340,11 @@ def _removal(report, network):
                  not ours and not os.path.exists(lab.folder), ours)
 
 
-def _keep_captures(lab):
+def _keep_captures(lab, part=""):
     """Copies captures and logs out of the run's folder, for whoever looks into a failure."""
     if not os.path.isdir(lab.folder):
         return
-    target = os.path.join(os.path.dirname(os.environ["SLUICED"]), os.pardir, "lab", lab.identity)
+    target = os.path.join(os.path.dirname(os.environ["SLUICED"]), os.pardir, "lab", lab.identity, part)
     target = os.path.normpath(target)
     try:
         shutil.copytree(lab.folder, target, dirs_exist_ok=True,
@@ -349,10 +355,25 @@ def _keep_captures(lab):
         print(f"captures and logs: {target}", file=sys.stderr)
 
 
-def play(report, keep):
+def _redundancy(report, keep, patient):
+    """The first act, on a network of its own."""
+    if not os.access(os.environ["SLUICE_WITNESS"], os.X_OK):
+        report.skip("a gateway is killed under traffic", "SLUICE_WITNESS names no program")
+        return
+    with demo_redundancy.network(report, patient) as pair:
+        try:
+            demo_redundancy.play(report, pair)
+        finally:
+            if keep or report.failed or isinstance(sys.exc_info()[1], Exception):
+                _keep_captures(pair.lab, "redundancy")
+
+
+def play(report, keep, patient=False):
     """Runs the whole demo; returns the exit code."""
     lab = Lab()
     try:
+        _redundancy(report, keep, patient)
+        report.title("The second network: how frames are forwarded")
         with lab:
             for name in lab.leftovers:
                 report.say(f"removed {name}, left by a run that was killed")
@@ -384,7 +405,7 @@ def main():
     netns.stay_in_memory()
     colour = not options.check and sys.stdout.isatty() and "NO_COLOR" not in os.environ
     try:
-        return play(Report(colour), options.keep)
+        return play(Report(colour), options.keep, patient=options.check)
     except KeyboardInterrupt:
         print("interrupted; everything that was laid is removed", file=sys.stderr)
         return 130
