@@ -1,5 +1,6 @@
 //! The command line.
 
+mod bundle;
 mod changes;
 mod cluster;
 mod counters;
@@ -13,6 +14,7 @@ mod offline;
 mod redundancy;
 mod set;
 mod suppression;
+mod top;
 mod trace;
 
 use std::ffi::OsString;
@@ -24,6 +26,7 @@ use bridge_model::types::VlanId;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
+pub(crate) use self::bundle::SupportBundle;
 pub(crate) use self::changes::{Apply, Confirm, Delete, Diff, History, RequestId, Rollback};
 pub(crate) use self::cluster::{Cluster, ClusterCertificate, ClusterJoin, ClusterToken};
 pub(crate) use self::counters::{Drops, Ports, Tunnels};
@@ -39,6 +42,7 @@ pub(crate) use self::offline::{Check, Explain, Page};
 pub(crate) use self::redundancy::{Drain, Drill, Failover, Undrain};
 pub(crate) use self::set::Set;
 pub(crate) use self::suppression::{Suppression, SuppressionFlush, SuppressionShow};
+pub(crate) use self::top::{Sort, Top};
 pub(crate) use self::trace::{Captured, FrameFields, Protocol, Trace};
 
 use crate::client::DEFAULT_ENDPOINT;
@@ -127,6 +131,8 @@ pub(crate) enum Command {
     Interface(Interface),
     /// Show ports with their counters
     Ports(Ports),
+    /// Watch the rates of ports and VLANs, the workers and the drops; `?` lists the keys
+    Top(Top),
     /// Show tunnel peers and the paths to them
     Tunnels(Tunnels),
     /// Show the underlay links and their neighbours
@@ -172,6 +178,8 @@ pub(crate) enum Command {
     Drill(Drill),
     /// Wait until the workers run the current configuration
     Wait(Wait),
+    /// Collect state, configuration and logs for a bug report, without secrets; needs no daemon
+    SupportBundle(SupportBundle),
     /// Show the versions of this program and of the daemon
     Version,
     /// Print a completion script for a shell

@@ -170,6 +170,12 @@ pub(crate) enum Failure {
         /// Which file.
         path: PathBuf,
     },
+    /// The name for a new file is in use.
+    #[error("{} exists and was not replaced\n  choose another name, or remove it", .path.display())]
+    NameTaken {
+        /// Which file.
+        path: PathBuf,
+    },
     /// A file is no text.
     #[error("{}: {why}", .path.display())]
     NotText {
@@ -283,7 +289,7 @@ impl Failure {
             | Self::NotReached { .. }
             | Self::NotProgrammed { .. }
             | Self::NotFlushed => Exit::Timeout,
-            Self::Exists { .. } => Exit::Conflict,
+            Self::Exists { .. } | Self::NameTaken { .. } => Exit::Conflict,
             Self::Unsure { cause, .. } => match cause.exit() {
                 // Where the connection broke, nobody answers.
                 Exit::Error => Exit::Unavailable,

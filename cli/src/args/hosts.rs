@@ -15,7 +15,7 @@ pub(crate) struct Hosts {
 }
 
 /// A member may be named as other output names it: `hosts/gw-b`, `members/gw-b` or `@gw-b`.
-fn member(given: &str) -> Result<String, String> {
+pub(super) fn member(given: &str) -> Result<String, String> {
     let bare = ["hosts/", "members/", "@"].iter().find_map(|prefix| given.strip_prefix(prefix));
     let name = bare.unwrap_or(given).parse::<Name>().map_err(|error| error.to_string())?;
     Ok(name.to_string())

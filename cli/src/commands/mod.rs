@@ -1,6 +1,7 @@
 //! One module per command, or per family of commands.
 
 mod apply;
+mod bundle;
 mod check;
 mod cluster;
 mod confirm;
@@ -24,6 +25,7 @@ mod request;
 mod set;
 mod status;
 mod suppression;
+mod top;
 mod trace;
 mod tunnels;
 mod underlay;
@@ -70,6 +72,9 @@ async fn talk<W: Write>(
     if let Command::Version = command {
         return version::run(global, out).await;
     }
+    if let Command::SupportBundle(given) = &command {
+        return bundle::run(global, given, out).await;
+    }
     let client = Client::connect(&global.access, global.timeout).await?;
     match command {
         Command::Status(given) => status::run(&client, &given, out).await,
@@ -79,6 +84,7 @@ async fn talk<W: Write>(
         Command::Suppression(given) => suppression::run(&client, given, out).await,
         Command::Interface(given) => interface::run(&client, given, out).await,
         Command::Ports(given) => ports::run(&client, given, out).await,
+        Command::Top(given) => top::run(&client, &given, out).await,
         Command::Tunnels(given) => tunnels::run(&client, given, out).await,
         Command::Underlay(given) => underlay::run(&client, &given, out).await,
         Command::Drops(given) => drops::run(&client, given, out).await,
@@ -98,6 +104,7 @@ async fn talk<W: Write>(
         Command::Drill(Drill::Failover(given)) => drill::failover(&client, given, out).await,
         Command::Cluster(given) => cluster::run(&client, given, out).await,
         Command::Version
+        | Command::SupportBundle(_)
         | Command::Explain(_)
         | Command::Check(_)
         | Command::Host(_)

@@ -7,6 +7,7 @@
     reason = "a test that cannot go on says where; the setting for tests does not reach helpers"
 )]
 
+mod bundle;
 mod canned;
 mod canned_cluster;
 mod canned_overlay;
@@ -22,4 +23,5 @@ mod requests;
 mod server;
 mod sluice;
 mod suppression;
+mod top;
 mod trace;

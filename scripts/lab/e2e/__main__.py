@@ -49,6 +49,7 @@ OPERATE = {
     "operate_site": (),
     "operate_metrics": ("prometheus",),
     "operate_web": ("chromium", "chromium-driver", "libnss3-tools", "fonts-dejavu-core", "python3-venv"),
+    "operate_top": ("tmux",),
 }
 PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE)}
 # Only when they are named.

@@ -1,0 +1,86 @@
+//! The tar.gz, and the file that it goes to.
+
+use std::fs::{self, File, OpenOptions};
+use std::io::{self, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use flate2::Compression;
+use flate2::write::GzEncoder;
+use tar::{Builder, Header};
+use time::OffsetDateTime;
+
+use super::redact;
+use crate::failure::Failure;
+
+/// Addresses and logs are for the owner to hand on.
+const MODE: u32 = 0o600;
+
+/// An archive with one folder in it.
+pub(super) struct Archive<W: Write> {
+    tar: Builder<GzEncoder<W>>,
+    folder: PathBuf,
+    time: OffsetDateTime,
+}
+
+impl<W: Write> Archive<W> {
+    pub(super) fn new(writer: W, folder: &str, time: OffsetDateTime) -> Self {
+        let tar = Builder::new(GzEncoder::new(writer, Compression::default()));
+        Self { tar, folder: folder.into(), time }
+    }
+
+    /// The only way in, so no text escapes redaction. Returns how many secrets it took out.
+    pub(super) fn add(&mut self, name: &str, text: &str) -> io::Result<usize> {
+        let redacted = redact::secrets(text);
+        let mut header = Header::new_gnu();
+        header.set_size(redacted.text.len() as u64);
+        header.set_mode(MODE);
+        header.set_uid(0);
+        header.set_gid(0);
+        header.set_mtime(self.time.unix_timestamp().unsigned_abs());
+        self.tar.append_data(&mut header, self.folder.join(name), redacted.text.as_bytes())?;
+        Ok(redacted.count)
+    }
+
+    pub(super) fn finish(self) -> io::Result<()> {
+        self.tar.into_inner()?.finish()?.flush()
+    }
+}
+
+/// A file that gets its name only when it is whole.
+pub(super) struct Destination {
+    file: File,
+    partial: PathBuf,
+    path: PathBuf,
+}
+
+impl Destination {
+    pub(super) fn create(path: &Path) -> Result<Self, Failure> {
+        let path = path.to_owned();
+        if path.symlink_metadata().is_ok() {
+            return Err(Failure::NameTaken { path });
+        }
+        let partial = path.with_added_extension(format!("partial-{}", std::process::id()));
+        match OpenOptions::new().write(true).create_new(true).mode(MODE).open(&partial) {
+            Ok(file) => Ok(Self { file, partial, path }),
+            Err(source) => Err(Failure::Write { path, source }),
+        }
+    }
+
+    pub(super) const fn file(&self) -> &File {
+        &self.file
+    }
+
+    /// Returns its length.
+    pub(super) fn finish(self) -> io::Result<u64> {
+        self.file.sync_all()?;
+        fs::rename(&self.partial, &self.path)?;
+        Ok(self.file.metadata()?.len())
+    }
+}
+
+impl Drop for Destination {
+    fn drop(&mut self) {
+        _ = fs::remove_file(&self.partial);
+    }
+}

@@ -1,0 +1,224 @@
+//! Everything that goes into a bundle. What is not named here is not read.
+
+use std::ffi::OsString;
+use std::fmt;
+use std::path::{Path, PathBuf};
+
+use proto::v1::Status;
+
+use super::fetch;
+use crate::args::SupportBundle;
+
+const NODE_FILE: &str = "/etc/sluice/sluice.toml";
+const SITE_FILE: &str = "/etc/sluice/site.yaml";
+const STATE: &str = "/var/lib/sluice";
+const WITNESS_OPTIONS: &str = "/etc/default/sluice-witness";
+const WITNESS_STATE: &str = "/var/lib/sluice-witness";
+
+/// A longer MAC table would take the daemon many seconds to list.
+const MACS_MAX: u64 = 100_000;
+const MACS: &str = "macs.txt";
+
+/// Files under `daemon/`, and the commands of this program that print them.
+const QUESTIONS: &[(&str, &str)] = &[
+    ("status.txt", "status -o wide"),
+    ("status.json", "status -o json"),
+    ("all-hosts.txt", "status --all-hosts"),
+    ("cluster.txt", "cluster status -o wide"),
+    ("cluster.json", "cluster status -o json"),
+    ("certificates.txt", "cluster credentials"),
+    ("site.yaml", "export"),
+    ("history.json", "history --limit 200 -o json"),
+    ("ports.json", "ports --vlans -o json"),
+    ("interfaces.json", "ports --interfaces -o json"),
+    ("lldp.json", "ports --neighbors -o json"),
+    ("tunnels.json", "tunnels -o json"),
+    ("underlay.json", "underlay -o json"),
+    // Not as JSON, which has the bytes of dropped frames.
+    ("drops.txt", "drops -o wide"),
+    ("accounting.json", "drops --accounting -o json"),
+    ("rates.txt", "top --once --interval 500ms"),
+    (MACS, "fdb show -o wide"),
+    ("suppression.txt", "suppression show"),
+];
+
+/// Files under `host/`, and the programs that print them.
+const PROGRAMS: &[(&str, &str)] = &[
+    ("uname.txt", "uname -a"),
+    ("uptime.txt", "uptime"),
+    ("cpus.txt", "lscpu"),
+    ("pci.txt", "lspci -nnk"),
+    ("links.txt", "ip -details -statistics link"),
+    ("addresses.txt", "ip address"),
+    ("routes.txt", "ip route show table all"),
+    ("services.txt", "systemctl status --no-pager --full --lines=0 sluiced sluice-witness"),
+];
+
+/// Files under `host/` that are copies.
+const HOST_FILES: &[(&str, &str)] = &[
+    ("os-release.txt", "/etc/os-release"),
+    ("cmdline.txt", "/proc/cmdline"),
+    ("meminfo.txt", "/proc/meminfo"),
+    ("interrupts.txt", "/proc/interrupts"),
+    ("stat.txt", "/proc/stat"),
+];
+
+/// What is known of the daemon before anything is collected.
+#[derive(Debug)]
+pub(super) struct Daemon {
+    /// Where it answers, or else where it was looked for.
+    pub(super) endpoint: String,
+    /// Why no connection could be made.
+    pub(super) absence: Option<String>,
+    /// A witness has none, nor has a daemon that hangs.
+    pub(super) status: Option<Status>,
+}
+
+/// One file of the bundle.
+#[derive(Debug)]
+pub(super) struct Part {
+    pub(super) name: String,
+    pub(super) source: Source,
+}
+
+#[derive(Debug)]
+pub(super) enum Source {
+    /// This program with these arguments, which asks the daemon.
+    Question(&'static str),
+    /// This program's check of the host against a node file.
+    HostCheck(PathBuf),
+    /// Another program, and its arguments.
+    Program(Vec<OsString>),
+    /// A text file.
+    File(PathBuf),
+    /// The end of a log file.
+    Log(PathBuf),
+    /// Nothing, for this reason.
+    LeftOut(String),
+}
+
+impl fmt::Display for Source {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Question(arguments) => write!(f, "sluice {arguments}"),
+            Self::HostCheck(node) => write!(f, "sluice check --host --config {}", node.display()),
+            Self::Program(words) => words.join(&OsString::from(" ")).display().fmt(f),
+            Self::File(path) | Self::Log(path) => path.display().fmt(f),
+            Self::LeftOut(_) => Ok(()),
+        }
+    }
+}
+
+fn part(name: impl Into<String>, source: Source) -> Part {
+    Part { name: name.into(), source }
+}
+
+fn program(line: &str, last: Option<&Path>) -> Source {
+    Source::Program(line.split(' ').map(OsString::from).chain(last.map(OsString::from)).collect())
+}
+
+pub(super) fn parts(daemon: &Daemon, given: &SupportBundle) -> Vec<Part> {
+    let mut parts = questions(daemon);
+    if daemon.endpoint.contains("unix:") || given.config.is_some() {
+        parts.extend(files(daemon.status.as_ref(), given.config.as_deref()));
+        parts.extend(host());
+        parts.extend(journal(given));
+    } else {
+        let why = "the daemon is on another machine: run the command there for its files and logs";
+        parts.push(part("host/", Source::LeftOut(why.to_owned())));
+    }
+    for (log, number) in given.log.iter().zip(1..) {
+        parts.push(part(format!("logs/file-{number}.log"), Source::Log(log.clone())));
+    }
+    parts
+}
+
+fn questions(daemon: &Daemon) -> Vec<Part> {
+    let table = daemon.status.as_ref().and_then(|status| status.mac_table);
+    let macs = table.map_or(0, |table| table.entries);
+    let question = |&(name, arguments): &(&str, &'static str)| {
+        let source = if name == MACS && macs > MACS_MAX {
+            Source::LeftOut(format!("there are {macs} MACs, and the limit is {MACS_MAX}"))
+        } else {
+            Source::Question(arguments)
+        };
+        part(format!("daemon/{name}"), source)
+    };
+    QUESTIONS.iter().map(question).collect()
+}
+
+/// The node file and what it points to. Of the state folder, which has the keys and the store, only two files
+/// are read.
+fn files(status: Option<&Status>, config: Option<&Path>) -> Vec<Part> {
+    let told = status.map(|status| Path::new(&status.node_file)).filter(|path| path.is_file());
+    let node = config.or(told).unwrap_or(Path::new(NODE_FILE));
+    // A broken node file may be why the daemon is down. The defaults are then the best guess.
+    let keys: toml::Table =
+        fetch::file(node).text.and_then(|text| text.parse().ok()).unwrap_or_default();
+    let path = |key: &str, default: &'static str| {
+        PathBuf::from(keys.get(key).and_then(toml::Value::as_str).unwrap_or(default))
+    };
+    let state = path("state", STATE);
+    let mut parts = vec![
+        part("files/sluice.toml", Source::File(node.to_owned())),
+        part("files/site.yaml", Source::File(path("site", SITE_FILE))),
+        part("files/state-listing.txt", program("ls -lR --full-time --", Some(&state))),
+        part("logs/audit.log", Source::Log(state.join("cluster/audit.log"))),
+        part("host/disk.txt", program("df -h --", Some(&state))),
+        part("host/check.txt", Source::HostCheck(node.to_owned())),
+    ];
+    let optional = [
+        ("files/interfaces.toml", state.join("interfaces.toml")),
+        ("files/sluice-witness.default", WITNESS_OPTIONS.into()),
+    ];
+    let present = optional.into_iter().filter(|(_, path)| path.exists());
+    parts.extend(present.map(|(name, path)| part(name, Source::File(path))));
+    let witness_audit = Path::new(WITNESS_STATE).join("audit.log");
+    if witness_audit.exists() {
+        parts.push(part("logs/witness-audit.log", Source::Log(witness_audit)));
+    }
+    parts
+}
+
+fn host() -> impl Iterator<Item = Part> {
+    let programs = PROGRAMS.iter().map(|(name, line)| (name, program(line, None)));
+    let files = HOST_FILES.iter().map(|(name, path)| (name, Source::File(path.into())));
+    programs.chain(files).map(|(name, source)| part(format!("host/{name}"), source))
+}
+
+fn journal(given: &SupportBundle) -> [Part; 2] {
+    let seconds = given.since.as_secs().max(1);
+    // Newest first, so that a cut loses the oldest lines.
+    let line =
+        format!("journalctl --no-pager --utc -o short-iso-precise --reverse --since=-{seconds}s");
+    [
+        part("logs/journal.log", program(&format!("{line} -u sluiced -u sluice-witness"), None)),
+        part("logs/kernel.log", program(&format!("{line} -n 5000 _TRANSPORT=kernel"), None)),
+    ]
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn every_question_is_a_command_of_this_program() {
+        for (_, arguments) in QUESTIONS {
+            let words = ["sluice"].into_iter().chain(arguments.split(' ')).map(OsString::from);
+
+            assert!(crate::args::parse(words).is_ok(), "{arguments}");
+        }
+    }
+
+    #[test]
+    fn a_long_mac_table_is_left_out() {
+        let is_asked = |entries| {
+            let mac_table = Some(proto::v1::MacTableStatus { entries, ..Default::default() });
+            let status = Some(Status { mac_table, ..Status::default() });
+            let parts = questions(&Daemon { endpoint: String::new(), absence: None, status });
+            parts.iter().any(|part| part.source.to_string().contains("fdb show"))
+        };
+
+        assert!(is_asked(MACS_MAX) && !is_asked(MACS_MAX + 1));
+    }
+}
