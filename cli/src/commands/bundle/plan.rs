@@ -29,6 +29,7 @@ const QUESTIONS: &[(&str, &str)] = &[
     ("certificates.txt", "cluster credentials"),
     ("site.yaml", "export"),
     ("history.json", "history --limit 200 -o json"),
+    ("events.json", "events --limit 5000 -o json"),
     ("ports.json", "ports --vlans -o json"),
     ("interfaces.json", "ports --interfaces -o json"),
     ("lldp.json", "ports --neighbors -o json"),
