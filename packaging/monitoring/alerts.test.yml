@@ -255,3 +255,23 @@ tests:
         exp_samples:
           - {labels: '{alertname="SluiceError"}', value: 1}
           - {labels: '{alertname="SluiceWarning"}', value: 1}
+
+  - name: a pulled cable is one alert, and an error is not hidden behind a warning
+    interval: 1m
+    input_series:
+      - series: 'sluice_condition{job="sluice", instance="a", host="gw-a", code="LINK_DOWN", severity="error", object="%up0"}'
+        values: 1x5
+      - series: 'sluice_condition{job="sluice", instance="a", host="gw-a", code="TUNNEL_DOWN", severity="error", object="hosts/gw-b", cause="LINK_DOWN"}'
+        values: 1x5
+      - series: 'sluice_condition{job="sluice", instance="a", host="gw-a", code="DROPS_CAPACITY", severity="warning", object="%up0", cause="LINK_DOWN"}'
+        values: 1x5
+      - series: 'sluice_condition{job="sluice", instance="a", host="gw-a", code="MEMBER_SILENT", severity="warning", object="members/gw-c"}'
+        values: 1x5
+      - series: 'sluice_condition{job="sluice", instance="a", host="gw-a", code="VLANS_WAITING", severity="error", object="gatewayBridges/gw", cause="MEMBER_SILENT"}'
+        values: 1x5
+    promql_expr_test:
+      - expr: count by (alertname, code) (ALERTS{alertstate="firing"})
+        eval_time: 5m
+        exp_samples:
+          - {labels: '{alertname="SluiceError", code="LINK_DOWN"}', value: 1}
+          - {labels: '{alertname="SluiceError", code="VLANS_WAITING"}', value: 1}

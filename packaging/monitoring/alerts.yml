@@ -211,9 +211,13 @@ groups:
             sluice status --host {{ $labels.host }}
             sluice ports --host {{ $labels.host }}
 
-      # These two cover every condition that has no alert of its own, also those of later releases.
+      # These two cover every condition that has no alert of its own, also those of later releases. A consequence
+      # does not alert beside its cause, unless it is an error and the cause only a warning.
       - alert: SluiceError
-        expr: sluice_condition{severity="error", code!~"WORKER_STALLED|NO_LEADER|STORE_UNAVAILABLE|CERTIFICATE_EXPIRED"}
+        expr: |
+          sluice_condition{severity="error", code!~"WORKER_STALLED|NO_LEADER|STORE_UNAVAILABLE|CERTIFICATE_EXPIRED"}
+            unless on (job, instance, cause)
+          label_replace(sluice_condition{severity="error", cause=""}, "cause", "$1", "code", "(.+)")
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -225,7 +229,7 @@ groups:
 
       - alert: SluiceWarning
         expr: |
-          sluice_condition{severity="warning",
+          sluice_condition{severity="warning", cause="",
             code!~"MEMBER_SILENT|CERTIFICATE_EXPIRING|LAG_MEMBER_OUT|STATION_FLAPPING|PATH_MTU"}
         for: 5m
         labels: {severity: warning}

@@ -59,7 +59,15 @@ pub fn sort(conditions: &mut [Condition]) {
 /// Since when each condition has been seen without a break.
 #[derive(Debug, Default)]
 pub struct Since {
-    seen: Arc<HashMap<(Reason, String), Duration>>,
+    seen: Arc<HashMap<(Reason, String), Seen>>,
+}
+
+/// What is remembered of one condition.
+#[derive(Clone, Copy, Debug)]
+pub struct Seen {
+    began: Duration,
+    /// The reason of the condition that explains it.
+    pub cause: Option<Reason>,
 }
 
 /// What changed between two looks at the conditions.
@@ -93,11 +101,13 @@ impl Since {
             if seen.contains_key(&key) {
                 continue;
             }
-            let since = self.seen.get(&key).copied().unwrap_or_else(|| {
+            let before = self.seen.get(&key);
+            if before.is_none() {
                 appeared.push(condition.clone());
-                now
-            });
-            seen.insert(key, since);
+            }
+            let began = before.map_or(now, |before| before.began);
+            let cause = condition.cause.as_ref().map(|cause| cause.reason);
+            seen.insert(key, Seen { began, cause });
         }
         let over = self.seen.iter().filter(|(key, _)| !seen.contains_key(*key));
         let mut ended: Vec<Ended> = over
@@ -112,15 +122,16 @@ impl Since {
         Changes { appeared, ended }
     }
 
-    /// The reason and object of each condition of the last update, and when it began. Nothing is copied.
-    pub fn seen(&self) -> Arc<HashMap<(Reason, String), Duration>> {
+    /// The conditions of the last update, by reason and object. Nothing is copied.
+    pub fn seen(&self) -> Arc<HashMap<(Reason, String), Seen>> {
         Arc::clone(&self.seen)
     }
 
     /// How long `condition` has been so at `now`.
     pub fn age(&self, now: Duration, condition: &Condition) -> Duration {
         let key = (condition.reason, condition.object.clone());
-        let seen = || self.seen.get(&key).map_or(Duration::ZERO, |at| now.saturating_sub(*at));
+        let seen =
+            || self.seen.get(&key).map_or(Duration::ZERO, |one| now.saturating_sub(one.began));
         condition.age.unwrap_or_else(seen)
     }
 }

@@ -1,6 +1,6 @@
 //! The conditions, as the control thread found them within the last second.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeMap;
 
 use bridge_model::topology::Kind;
 
@@ -14,21 +14,30 @@ const OBJECTS_PER_CODE: usize = 100;
 /// The object of that series.
 const OTHERS: &str = "others";
 
-/// For each code, how many conditions each object has.
+/// For each code, how many conditions have the same labels.
 #[derive(Debug)]
-pub(super) struct Sample(BTreeMap<Reason, BTreeMap<String, u64>>);
+pub(super) struct Sample(BTreeMap<Reason, BTreeMap<Labels, u64>>);
+
+#[derive(Debug, PartialEq, Eq, PartialOrd, Ord)]
+struct Labels {
+    object: String,
+    cause: &'static str,
+}
 
 impl Sample {
     pub(super) fn take(shared: &Shared) -> Self {
         let seen = shared.observed.lock().since.seen();
         // In order, so that the same objects are named in every scrape.
-        let sorted: BTreeSet<&(Reason, String)> = seen.keys().collect();
-        let mut by_code: BTreeMap<Reason, BTreeMap<String, u64>> = BTreeMap::new();
-        for (reason, object) in sorted {
-            let (objects, object) = (by_code.entry(*reason).or_default(), without_mac(object));
-            let is_named = objects.len() < OBJECTS_PER_CODE || objects.contains_key(object);
-            let object = if is_named { object } else { OTHERS };
-            *objects.entry(object.to_owned()).or_default() += 1;
+        let sorted: BTreeMap<_, _> = seen.iter().collect();
+        let mut by_code: BTreeMap<Reason, BTreeMap<Labels, u64>> = BTreeMap::new();
+        for ((reason, object), one) in sorted {
+            let objects = by_code.entry(*reason).or_default();
+            let cause = one.cause.map_or("", Reason::word);
+            let mut labels = Labels { object: without_mac(object).to_owned(), cause };
+            if objects.len() >= OBJECTS_PER_CODE && !objects.contains_key(&labels) {
+                OTHERS.clone_into(&mut labels.object);
+            }
+            *objects.entry(labels).or_default() += 1;
         }
         Self(by_code)
     }
@@ -59,12 +68,13 @@ pub(super) const FAMILIES: &[Family] = &[
     ),
     Family::gauge(
         "sluice_condition",
-        &["code", "severity", "object"],
-        "1 for each condition that `sluice status` shows. Static MACs are counted by bridge, and objects past the first 100 of a code as `others`.",
+        &["code", "severity", "object", "cause"],
+        "1 for each condition that `sluice status` shows. `cause` is the code of the condition that explains it, if any. Static MACs are counted by bridge, and objects past the first 100 of a code as `others`.",
         |sample, out| {
             for (reason, objects) in &sample.0 {
-                for (object, count) in objects {
-                    out.put(&[reason.word(), reason.severity().name(), object.as_str()], *count)?;
+                let (code, severity) = (reason.word(), reason.severity().name());
+                for (labels, count) in objects {
+                    out.put(&[code, severity, labels.object.as_str(), labels.cause], *count)?;
                 }
             }
             Ok(())

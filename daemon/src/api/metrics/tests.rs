@@ -7,7 +7,7 @@ use bridge_model::types::VlanId;
 use cluster::metrics::{Description, Family, Kind, member_families};
 
 use super::*;
-use crate::state::conditions::{Condition, Reason};
+use crate::state::conditions::{Cause, Condition, Reason};
 use crate::state::testing;
 
 const ROOT: &str = concat!(env!("CARGO_MANIFEST_DIR"), "/..");
@@ -56,15 +56,19 @@ fn conditions_name_no_mac_and_a_bounded_number_of_objects() {
         (1..=3).map(|n| (Reason::NotActive, format!("staticMacs/web/02:00:00:00:00:0{n}")));
     let ports = (100..250).map(|n| (Reason::LinkDown, format!("accessPorts/p{n}")));
     let found = statics.chain(ports).map(|(reason, object)| Condition::new(reason, object, ""));
-    shared.observed.lock().since.update(Duration::ZERO, &found.collect::<Vec<_>>());
+    let mut found: Vec<_> = found.collect();
+    found[0].cause =
+        Some(Cause { reason: Reason::LinkDown, object: "accessPorts/p100".to_owned() });
+    shared.observed.lock().since.update(Duration::ZERO, &found);
     let none = VlanSet::default();
 
     assert_eq!(
         series(&shared, &none, "sluice_condition")[99..],
         [
-            "code=LINK_DOWN,severity=error,object=accessPorts/p199 1",
-            "code=LINK_DOWN,severity=error,object=others 50",
-            "code=NOT_ACTIVE,severity=warning,object=staticMacs/web 3",
+            "code=LINK_DOWN,severity=error,object=accessPorts/p199,cause= 1",
+            "code=LINK_DOWN,severity=error,object=others,cause= 50",
+            "code=NOT_ACTIVE,severity=warning,object=staticMacs/web,cause= 2",
+            "code=NOT_ACTIVE,severity=warning,object=staticMacs/web,cause=LINK_DOWN 1",
         ]
     );
     assert_eq!(
@@ -134,7 +138,9 @@ fn check_selector(text: &str, families: &[Description]) -> &'static str {
             let exists = match label {
                 "code" => Reason::ALL.iter().any(|reason| reason.word() == value),
                 "reason" => value.parse::<DropReason>().is_ok(),
-                "state" | "cause" => family.help.contains(&format!("`{value}`")),
+                "state" | "cause" if name != "sluice_condition" => {
+                    family.help.contains(&format!("`{value}`"))
+                }
                 _ => true,
             };
             assert!(exists, "{name} has no {label} {value}");
