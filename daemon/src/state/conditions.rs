@@ -111,10 +111,10 @@ impl Since {
         }
         let over = self.seen.iter().filter(|(key, _)| !seen.contains_key(*key));
         let mut ended: Vec<Ended> = over
-            .map(|((reason, object), since)| Ended {
+            .map(|((reason, object), seen)| Ended {
                 reason: *reason,
                 object: object.clone(),
-                lasted: now.saturating_sub(*since),
+                lasted: now.saturating_sub(seen.began),
             })
             .collect();
         ended.sort();
