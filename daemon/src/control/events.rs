@@ -1,6 +1,5 @@
 //! The events of the control thread, in words.
 
-use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bridge_model::compile::{HostView, Link};
@@ -12,12 +11,12 @@ use rte_rs::LinkState;
 
 use crate::drivers::events::vlans;
 use crate::drivers::protocols::{MemberChange, Report};
+use crate::state::SiteView;
 use crate::state::conditions::{Condition, Ended, Severity};
 use crate::state::events::{Detail, Event, EventType};
 use crate::state::interface::Interface;
 use crate::state::protocols::diagnostic_text;
 use crate::state::takeovers::Takeover;
-use crate::state::{SiteView, peers};
 use crate::status::HOST;
 
 /// The ports on an interface or a LAG, and the LAG that an interface is a member of.
@@ -60,12 +59,12 @@ pub(super) fn of_report(report: &Report, site: &SiteView, view: &HostView) -> Op
     };
     Some(match report {
         Report::PeerDown { name, diagnostic } => {
-            let at = site.tables.underlay.peers.iter().position(|peer| peer.name == *name)?;
-            let bridges = peers::bridges(&site.tables).get(at).map_or(0, BTreeSet::len);
-            let unit = if bridges == 1 { "bridge" } else { "bridges" };
-            let why = diagnostic_text(*diagnostic);
-            let colon = if why.is_empty() { "" } else { ": " };
-            let message = format!("tunnel is down for {bridges} {unit}{colon}{why}");
+            // It may have been removed from the site meanwhile.
+            site.tables.underlay.peers.iter().find(|peer| peer.name == *name)?;
+            let message = match diagnostic_text(*diagnostic) {
+                "" => "tunnel is down".to_owned(),
+                why => format!("tunnel is down: {why}"),
+            };
             Event::new(EventType::TunnelDown, peer(site, name), message).severity(Severity::Error)
         }
         Report::PeerUp { name } if view.peers_down.contains(name) => {

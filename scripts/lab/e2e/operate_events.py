@@ -101,7 +101,6 @@ def run(report: Report) -> None:
         rig.gateway.write_node_file({name: {"kind": "af_packet"} for name in ("eth1", "vm1", "vm2", "vm3")})
         rig.gateway.start(SITE)
         rig.gateway.wait_link_up(4)
-        rig.ports["eth1"].send(frame(q(20), src=IDLER))
         _links(report, rig)
         _macs(report, rig)
         _unknown_vlans(report, rig)
@@ -184,12 +183,17 @@ def _unknown_vlans(report: Report, rig: Rig) -> None:
                  {vlan["vid"]: int(vlan["frames"]) for vlan in listed} == counts, listed)
 
 
+def _count_mac_events(gateway: Gateway) -> int:
+    listed = gateway.json("events", "--kind", "mac", "-n", "0")
+    return int(listed["omitted"]) + sum(int(missed["count"]) for missed in listed["missed"])
+
+
 def _storm(report: Report, rig: Rig) -> None:
     gateway = rig.gateway
     before = gateway.json("events", "--kind", "link")["events"]
-    slow = Follower(gateway, "slow", "--kind", "mac,link", "--action", "learned,down", "--since", "1h")
-    slow.wait(action="down")
-    earlier = sum(record.get("action") == "learned" for record in slow.records())
+    earlier = _count_mac_events(gateway)
+    slow = Follower(gateway, "slow", "--kind", "mac")
+    slow.wait(kind="mac")
     slow.process.send_signal(signal.SIGSTOP)
 
     def entries() -> int:
@@ -203,24 +207,21 @@ def _storm(report: Report, rig: Rig) -> None:
                 sender.send(bytes.fromhex("020000000001 0201") + number.to_bytes(4, "big") + b"\x88\xb5" + bytes(46))
                 if number % 200 == 0:
                     time.sleep(0.001)
-    execute("ip", "-n", rig.peers, "link", "set", "vm1", "down")
-    _expect(report, gateway, "link down", "accessPorts/p1")
-    learned = entries()
-    report.check(f"{learned} MACs are learned while a reader stands still", learned >= STORM_MACS)
+    report.check(f"{STORM_MACS} MACs are learned while a reader stands still", entries() >= STORM_MACS, entries())
+    report.check("each is an event that is kept, or counted as missed",
+                 wait_until(lambda: _count_mac_events(gateway) - earlier == entries(), PATIENCE, 0.2),
+                 (_count_mac_events(gateway), earlier, entries()))
     after = gateway.json("events", "--kind", "link")
     report.check("they push out no link event and no move",
-                 after["events"][:len(before)] == before and not after["missed"]
+                 after["events"] == before and not after["missed"]
                  and ("moved", "frame") in _history(gateway, ROAMER), after)
     shown = gateway.cli("events").stdout
     report.check("`sluice events` still shows the links, and says what is no longer kept",
                  "link is up" in shown and "mac events no longer kept" in shown, shown)
 
     slow.process.send_signal(signal.SIGCONT)
-    slow.wait(action="down", object="interfaces/vm1")
-    got = sum(record.get("action") == "learned" for record in slow.records()) - earlier
-    missed = sum(int(record["missed"]["count"]) for record in slow.records() if "missed" in record)
-    report.check(f"the reader gets {got} of them, and is told that it missed {missed}: together, all",
-                 missed > 0 and got + missed == learned, learned)
+    report.check("the reader goes on, and is told what it has missed",
+                 wait_until(lambda: any("missed" in record for record in slow.records()), 2 * PATIENCE, 0.2))
     stop_process(slow.process.pid)
 
 

@@ -3,9 +3,11 @@
 use std::io::{self, Write};
 use std::time::Duration;
 
-use futures_util::future::join_all;
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
 use proto::v1::{Event, ListEventsRequest, ListEventsResponse, MissedEvents, WatchEventsRequest};
 use serde::Serialize;
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use super::{Style, in_order_of_time, list, missed, newest};
 use crate::args::Hosts;
@@ -98,10 +100,16 @@ pub(super) async fn run<W: Write>(
     let style =
         Style { wide: out.format == Format::Wide, with_host: hosts.all_hosts, colour: out.colour };
     let mut printer = Printer { out, style, has_heading: false };
+    // A host that does not answer stays in here over several rounds, and holds up no other.
+    let mut asked = FuturesUnordered::new();
     while !printer.out.is_closed() {
-        let answers = join_all(sources.iter_mut().map(|source| source.poll(request))).await;
+        let end_of_round = Instant::now() + PERIOD;
+        asked.extend(sources.drain(..).map(|mut source| async move {
+            let answer = source.poll(request).await;
+            (source, answer)
+        }));
         let mut pages = Vec::new();
-        for (source, answer) in sources.iter_mut().zip(answers) {
+        while let Ok(Some((mut source, answer))) = timeout_at(end_of_round, asked.next()).await {
             match answer {
                 Ok(page) => pages.push((source.host.clone(), page)),
                 Err(failure) if is_final(&failure) => return Err(failure),
@@ -110,6 +118,7 @@ pub(super) async fn run<W: Write>(
                 }
                 Err(failure) => source.lose(&failure),
             }
+            sources.push(source);
         }
         printer.print(&pages)?;
         if let [source] = sources.as_mut_slice()
@@ -119,7 +128,7 @@ pub(super) async fn run<W: Write>(
             stream(source, request, &mut printer).await?;
         }
         if !pages.iter().any(|(_, page)| page.more) {
-            tokio::time::sleep(PERIOD).await;
+            sleep_until(end_of_round).await;
         }
     }
     Ok(Exit::Ok)

@@ -4,6 +4,7 @@ use bridge_model::compile::{Domain, Location, Scope};
 use bridge_model::topology::{Kind, ObjectRef, StaticKey, StaticMac};
 use bridge_model::types::{Fid, IndividualMac, MacAddr, Name, VlanId};
 use fwd::mac::EntryView;
+use parking_lot::MutexGuard;
 use proto::failure::{BadField, Failure};
 use proto::v1::flush_macs_request::Scope as WireScope;
 use proto::{field, v1};
@@ -13,6 +14,8 @@ use crate::state::{Shared, SiteView};
 
 /// Steps in which the data plane notes idleness: sixths of the ageing time.
 const IDLE_STEPS: u32 = 6;
+/// Lookups between two chances for a takeover to get the learner.
+const LOOKUPS_AT_ONCE: usize = 256;
 
 /// The token was not given by this listing.
 fn foreign_token() -> BadField {
@@ -244,11 +247,17 @@ pub(super) fn entries_of(
 ) -> Vec<v1::Mac> {
     let site = shared.site();
     let fids = (1..u16::try_from(site.tables.fids.len()).unwrap_or(u16::MAX)).map(Fid);
-    let learning = shared.learning.lock();
-    let entries: Vec<EntryView> = fids.filter_map(|fid| learning.learner.get(fid, mac)).collect();
-    drop(learning);
+    let is_wanted = |fid: &Fid| {
+        let domain = site.numbering.domain_of(*fid);
+        domain.is_some_and(|(domain, _)| bridge.is_none_or(|bridge| bridge == domain.owner()))
+    };
+    let mut entries: Vec<EntryView> = Vec::new();
+    for fids in fids.filter(is_wanted).collect::<Vec<_>>().chunks(LOOKUPS_AT_ONCE) {
+        let learning = shared.learning.lock();
+        entries.extend(fids.iter().filter_map(|fid| learning.learner.get(*fid, mac)));
+        MutexGuard::unlock_fair(learning);
+    }
     let mut macs: Vec<v1::Mac> = entries.iter().filter_map(|entry| message(&site, entry)).collect();
-    macs.retain(|entry| bridge.is_none_or(|bridge| bridge.as_str() == entry.bridge));
     macs.sort_by(|a, b| (&a.bridge, a.payload_vid, a.vid).cmp(&(&b.bridge, b.payload_vid, b.vid)));
     macs
 }
