@@ -5,6 +5,7 @@ use std::net::IpAddr;
 use bridge_model::key::ClusterKey;
 use protocols::loop_detect::Probe;
 use wire::ethernet::Header;
+use wire::filter::{Filter, Instruction, Tags};
 use wire::fragment::{self, Fragment, Whole};
 use wire::inner::{self, InnerIp};
 use wire::ip::{self, Datagram, Packet};
@@ -17,6 +18,7 @@ use wire::{bfd, bpdu, checksum, icmp, lacpdu, lldp, reserved, text, tunnel};
 pub fn wire(frame: &[u8]) {
     let _ = text::describe(frame);
     let _ = inner::flow_hash(frame);
+    filter(frame);
     let Ok(header) = Header::parse(frame) else { return };
     let _ = reserved::classify(frame, &header);
     let _ = lldp::Neighbor::parse(frame, &header);
@@ -44,6 +46,20 @@ pub fn wire(frame: &[u8]) {
     fragments(header.type_or_length, payload);
     tunnels(payload);
     control(payload);
+}
+
+/// Any program ends on any frame. The input serves as both.
+fn filter(input: &[u8]) {
+    let instruction = |&[code, if_true, if_false, a, b, c, d]: &[u8; 7]| Instruction {
+        code: code.into(),
+        if_true,
+        if_false,
+        k: u32::from_be_bytes([a, b, c, d]),
+    };
+    for tags in [Tags::Shown, Tags::Hidden] {
+        let program = input.as_chunks().0.iter().map(instruction).collect();
+        let _ = Filter::new(program, tags).map(|filter| filter.matches(input));
+    }
 }
 
 /// A fragment's payload, taken for a whole packet, is read as that; cut again, it is read as its parts.

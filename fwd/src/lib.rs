@@ -14,6 +14,7 @@
 
 mod aftermath;
 pub mod aggregation;
+pub mod capture;
 pub mod counters;
 mod events;
 pub mod frame;

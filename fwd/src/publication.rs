@@ -126,17 +126,14 @@ impl Mailbox {
 }
 
 impl ImageReceiver {
-    /// Takes the newest image that has arrived. True if there was one. No allocation, no freeing.
+    /// An image has arrived.
     #[inline]
-    pub(crate) fn poll(&mut self) -> bool {
-        if self.incoming.is_empty() {
-            return false;
-        }
-        self.install()
+    pub(crate) fn has_news(&self) -> bool {
+        !self.incoming.is_empty()
     }
 
-    #[inline(never)]
-    fn install(&mut self) -> bool {
+    /// Takes the newest image that has arrived. True if there was one. No allocation, no freeing.
+    pub(crate) fn install(&mut self) -> bool {
         let mut changed = false;
         // Only take an image when there is room to return the current one.
         while !self.returning.is_full() {

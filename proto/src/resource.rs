@@ -23,13 +23,15 @@ mod failover;
 mod mac_policy;
 mod mask;
 mod metadata;
+mod mirror;
 mod overlay;
 mod ports;
 
 pub use failover::failover;
 pub use mask::merge;
+pub use mirror::direction;
 pub use overlay::{bridge, host, tunnel, tunnel_zone};
-pub use ports::{access_port, gateway_bridge, lag, trunk};
+pub use ports::{access_port, gateway_bridge, lag, trunk, vids};
 
 /// The kind that a request names by number.
 pub fn kind(path: &str, raw: i32) -> Result<Kind, BadField> {

@@ -10,8 +10,8 @@ use bridge_model::compile::{MacLimit, OverLimit, StormLimits, StormRate};
 use bridge_model::lacp::{Mode, Rate};
 use bridge_model::replicated::Object;
 use bridge_model::topology::{
-    AccessPort, AdminState, Ageing, Attachment, BfdTimers, Binding, Bridge, Failover,
-    Fragmentation, GatewayBridge, Host, IpFamily, LacpOptions, Lag, LinkKey, MacPolicy,
+    AccessPort, AdminState, Ageing, Attachment, BfdTimers, Binding, Bridge, Direction, Failover,
+    Fragmentation, GatewayBridge, Host, IpFamily, LacpOptions, Lag, LinkKey, MacPolicy, Mirror,
     NativeEgress, RedundancyMode, ReservedPolicy, Route, Seed, StaticKey, StaticMac, StormControl,
     Topology, TrunkPort, Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink,
     VlanLink, VlanSet, Vtep,
@@ -161,6 +161,12 @@ fn gateway_bridge() -> impl Strategy<Value = GatewayBridge> {
     )
 }
 
+fn mirror() -> impl Strategy<Value = Mirror> {
+    let direction = select(&[Direction::Rx, Direction::Tx, Direction::Both][..]);
+    (option::weighted(0.2, name()), option::weighted(0.2, direction))
+        .prop_map(|(to, direction)| Mirror { to, direction })
+}
+
 fn trunk() -> impl Strategy<Value = TrunkPort> {
     let attachment = prop_oneof![
         Just(None),
@@ -175,7 +181,7 @@ fn trunk() -> impl Strategy<Value = TrunkPort> {
     let of_vlans = (option::of(vlan_set()), option::of(vid()), egress, tpid);
     let guards = any::<[bool; 4]>();
     let limits = ((mac_limit(), mac_policy()), storm, guards);
-    (name(), name(), attachment, of_vlans, admin(), limits).prop_map(
+    (name(), name(), attachment, of_vlans, admin(), limits, mirror()).prop_map(
         |(
             name,
             gateway_bridge,
@@ -183,6 +189,7 @@ fn trunk() -> impl Strategy<Value = TrunkPort> {
             (allowed, native, native_egress, tpid),
             admin,
             ((mac_limit, mac_policy), storm_control, [bpdu_guard, root_guard, loop_probes, lldp]),
+            mirror,
         )| TrunkPort {
             name,
             gateway_bridge,
@@ -199,6 +206,7 @@ fn trunk() -> impl Strategy<Value = TrunkPort> {
             root_guard,
             loop_probes,
             lldp,
+            mirror,
         },
     )
 }
@@ -215,13 +223,14 @@ fn vlan_link() -> impl Strategy<Value = VlanLink> {
 
 fn access_port() -> impl Strategy<Value = AccessPort> {
     let limits = ((mac_limit(), mac_policy()), storm_limits(), any::<[bool; 2]>());
-    (name(), name(), option::of(binding()), admin(), limits).prop_map(
+    (name(), name(), option::of(binding()), admin(), limits, mirror()).prop_map(
         |(
             name,
             bridge,
             binding,
             admin,
             ((mac_limit, mac_policy), port, [bpdu_guard, loop_probes]),
+            mirror,
         )| AccessPort {
             name,
             bridge,
@@ -232,6 +241,7 @@ fn access_port() -> impl Strategy<Value = AccessPort> {
             storm_control: StormControl { port, per_vlan: StormLimits::default() },
             bpdu_guard,
             loop_probes,
+            mirror,
         },
     )
 }

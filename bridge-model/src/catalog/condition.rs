@@ -321,9 +321,9 @@ conditions! {
         effect: "Some MACs were learned late, or some control frames were not processed.",
         remedy: "See `sluice drops` for a port that floods control frames.";
     NotActive = "NOT_ACTIVE", Warning,
-        meaning: "A native VLAN, a static MAC or a gateway bridge lacks something that it needs in order to work.",
+        meaning: "A native VLAN, a static MAC, a mirror or a gateway bridge lacks something that it needs in order to work.",
         effect: "The setting is accepted but does not work as configured; the message says why.",
-        remedy: "For a native VLAN, add a VLAN link for its VID. For a static MAC, bring up its port. For a gateway bridge, set `transit: true`. Or remove the setting.",
+        remedy: "For a native VLAN, add a VLAN link for its VID. For a static MAC, bring up its port. For a mirror, add its interface. For a gateway bridge, set `transit: true`. Or remove the setting.",
         details: "`sluice status` shows only the remedy for the object concerned.";
     ConfigWarning = "CONFIG_WARNING", Info,
         meaning: "`sluice check` warns about an object: it is valid, but cannot carry frames as configured.",

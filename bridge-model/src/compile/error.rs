@@ -82,6 +82,14 @@ pub enum Note {
         /// The interface it is bound to.
         interface: Name,
     },
+    /// A mirror waits for its interface.
+    #[error("{port}: this host has no interface {interface}, so the port is not mirrored")]
+    MirrorWaiting {
+        /// The mirrored port.
+        port: ObjectRef,
+        /// Its `mirrorTo`.
+        interface: Name,
+    },
     /// A static MAC is not in force.
     #[error(
         "{entry} is not in effect: {port} is down, no reachable host forwards its VLAN, or the \

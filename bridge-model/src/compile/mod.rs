@@ -7,6 +7,7 @@ mod groups;
 mod interfaces;
 mod lags;
 mod local;
+mod mirrors;
 mod numbering;
 mod passing;
 mod policies;
@@ -26,6 +27,7 @@ use crate::types::{Fid, IndividualMac, MemberId};
 pub use elected::forwarders;
 pub use error::{CompileError, Hosts, Note};
 pub use groups::{FloodGroup, FloodGroups};
+pub use mirrors::MirrorTable;
 pub use numbering::{Domain, Location, Numbering, Place};
 pub use passing::{PassingRole, PassingTable};
 pub use redirect::Redirect;
@@ -76,6 +78,7 @@ pub fn compile(
         lags: lags::build(&local, &next),
         underlay: underlay::build(&local, &next),
         passing: passing::build(&local, &next),
+        mirrors: mirrors::build(&local, &next, &mut notes),
     };
     groups::add(&local, &mut tables);
     notes.extend(fids::notes(&tables.fids));

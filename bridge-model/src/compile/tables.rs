@@ -19,9 +19,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::PassingTable;
-use super::Redirect;
-use super::{FloodGroup, FloodGroups};
+use super::{FloodGroup, FloodGroups, MirrorTable, PassingTable, Redirect};
 use crate::catalog::reason::{DropReason, PuntReason};
 use crate::lacp::GroupConfig;
 use crate::topology::{BfdTimers, Fragmentation, MacPolicy, TunnelDscp};
@@ -47,6 +45,8 @@ pub struct Tables {
     pub underlay: UnderlayTable,
     /// VLANs that pass to another host or from one, at this moment.
     pub passing: Vec<PassingTable>,
+    /// The ports whose frames are copied to an interface.
+    pub mirrors: Vec<MirrorTable>,
 }
 
 /// What happens to a frame that arrives on one interface, before anything is looked up.

@@ -8,7 +8,7 @@
 use std::fmt;
 
 use super::{Action, Change, Edit, NodeId, Object, Replicated};
-use crate::topology::{Fragmentation, Kind, MacPolicy, Topology, TunnelZone};
+use crate::topology::{Fragmentation, Kind, MacPolicy, Mirror, Topology, TunnelZone};
 
 /// A version of the log's format and of the rules that apply it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -97,6 +97,7 @@ fn of_object(object: &Object) -> LogVersion {
         .max(of_trunk_probes(object))
         .max(of_outer_headers(object))
         .max(of_mac_policy(object))
+        .max(of_mirror(object))
 }
 
 /// Trunks that say how their native VLAN leaves, and bridges that take tags as payload.
@@ -141,6 +142,14 @@ fn of_mac_policy(object: &Object) -> LogVersion {
         _ => MacPolicy::OPEN,
     };
     if policy == MacPolicy::OPEN { LogVersion::V1 } else { LogVersion::V2 }
+}
+
+fn of_mirror(object: &Object) -> LogVersion {
+    match object.bare() {
+        Object::Trunk(trunk) if trunk.mirror != Mirror::NONE => LogVersion::V2,
+        Object::AccessPort(port) if port.mirror != Mirror::NONE => LogVersion::V2,
+        _ => LogVersion::V1,
+    }
 }
 
 fn of_flood_groups(object: &Object) -> LogVersion {

@@ -17,8 +17,8 @@ use crate::text::{
     AllowedVlans, BareNumber, Quoted, is_keyword, parse_bool, parse_duration, parse_number,
 };
 use crate::topology::{
-    AdminState, Ageing, Binding, NativeEgress, RedundancyMode, ReservedPolicy, Value as Written,
-    VlanSet,
+    AdminState, Ageing, Binding, Direction, NativeEgress, RedundancyMode, ReservedPolicy,
+    Value as Written, VlanSet,
 };
 use crate::types::{IndividualMac, MacAddr, Name, Tpid, VlanId, Vni};
 
@@ -233,6 +233,9 @@ pub(crate) const MODE: Format<RedundancyMode> = keywords!(
 
 pub(crate) const NATIVE_EGRESS: Format<NativeEgress> =
     keywords!("`tagged` or `untagged`", [NativeEgress::Tagged, NativeEgress::Untagged]);
+
+pub(crate) const DIRECTION: Format<Direction> =
+    keywords!("`rx`, `tx` or `both`", [Direction::Rx, Direction::Tx, Direction::Both]);
 
 const POLICY: Format<ReservedPolicy> =
     keywords!("`pass` or `drop`", [ReservedPolicy::Pass, ReservedPolicy::Drop]);

@@ -52,6 +52,7 @@ impl Topology {
         self.check_static_macs(&mut errors);
         self.check_tunnels(&mut errors);
         self.check_flood_groups(&mut errors);
+        self.check_mirrors(&mut errors);
         let Errors(mut errors) = errors;
         errors.sort_by(|a, b| a.object().cmp(b.object()));
         if errors.is_empty() { Ok(()) } else { Err(errors) }

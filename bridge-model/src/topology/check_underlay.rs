@@ -14,7 +14,7 @@ use crate::types::{Name, Tpid};
 
 /// The ports on one interface.
 #[derive(Default)]
-struct Ports<'a> {
+pub(super) struct Ports<'a> {
     lag: Option<&'a Name>,
     trunk: Option<&'a TrunkPort>,
     access: Option<&'a super::AccessPort>,
@@ -22,7 +22,7 @@ struct Ports<'a> {
 
 impl Ports<'_> {
     /// One of them, if there is any.
-    fn any(&self) -> Option<ObjectRef> {
+    pub(super) fn any(&self) -> Option<ObjectRef> {
         let lag = self.lag.map(|lag| the(Kind::Lag, lag));
         lag.or_else(|| self.trunk.map(|trunk| the(Kind::Trunk, &trunk.name)))
             .or_else(|| self.access.map(|port| the(Kind::AccessPort, &port.name)))
@@ -40,7 +40,7 @@ impl Topology {
         }
     }
 
-    fn ports_by_interface(&self) -> BTreeMap<&Binding, Ports<'_>> {
+    pub(super) fn ports_by_interface(&self) -> BTreeMap<&Binding, Ports<'_>> {
         let mut ports: BTreeMap<&Binding, Ports<'_>> = BTreeMap::new();
         for lag in self.lags.values() {
             for member in &lag.members {

@@ -276,6 +276,16 @@ pub enum TopologyError {
     /// A limit of the overlay.
     #[error(transparent)]
     Overlay(#[from] OverlayError),
+    /// A port is mirrored to an interface that carries something.
+    #[error("{object}: {binding} cannot be its mirror, because {other} uses that interface")]
+    MirrorTaken {
+        /// The mirrored port.
+        object: ObjectRef,
+        /// The interface of the mirror.
+        binding: Binding,
+        /// Who uses it.
+        other: ObjectRef,
+    },
 }
 
 const ONE_NAMESPACE: &str = "rename one of the two: trunks, access ports and tunnels share one \
@@ -309,6 +319,7 @@ impl TopologyError {
             | Self::VlanTaken { object, .. }
             | Self::JoinNeeded { object, .. }
             | Self::InterfaceTaken { object, .. }
+            | Self::MirrorTaken { object, .. }
             | Self::LagTaken { object, .. }
             | Self::UntaggedTaken { object, .. }
             | Self::TaggedTaken { object, .. }
@@ -345,6 +356,7 @@ impl TopologyError {
             | Self::VlanTaken { other, .. }
             | Self::JoinNeeded { other, .. }
             | Self::InterfaceTaken { other, .. }
+            | Self::MirrorTaken { other, .. }
             | Self::LagTaken { other, .. }
             | Self::UntaggedTaken { other, .. }
             | Self::TaggedTaken { other, .. }
@@ -385,6 +397,7 @@ impl TopologyError {
                 "interface"
             }
             Self::LagTaken { .. } | Self::LagNeedsMlag { .. } => "lag",
+            Self::MirrorTaken { .. } => "mirrorTo",
             Self::NativeNotAllowed { .. } => "native",
             Self::MlagNeedsLag { .. } => "gatewayBridge",
             Self::MlagVidTwice { .. } => "allowed",
@@ -424,6 +437,7 @@ impl TopologyError {
             Self::VlanTaken { .. } => "vlan_taken",
             Self::JoinNeeded { .. } => "join_needed",
             Self::InterfaceTaken { .. } => "interface_taken",
+            Self::MirrorTaken { .. } => "mirror_taken",
             Self::LagTaken { .. } => "lag_taken",
             Self::UntaggedTaken { .. } => "untagged_taken",
             Self::TaggedTaken { .. } => "tagged_taken",
@@ -470,6 +484,7 @@ impl TopologyError {
             Self::InterfaceTaken { other, .. } => {
                 format!("bind it to another interface, or remove {other}")
             }
+            Self::MirrorTaken { .. } => "set `mirrorTo` to an unused interface".to_owned(),
             Self::LagTaken { other, .. } => format!("use another LAG, or remove {other}"),
             Self::UntaggedTaken { other, .. } => {
                 format!("bind the access port elsewhere, or remove `native` from {other}")

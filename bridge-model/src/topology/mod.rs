@@ -14,6 +14,7 @@ mod fragmentation;
 mod lag;
 mod mac_policy;
 mod metadata;
+mod mirror;
 mod native;
 mod object_ref;
 mod objects;
@@ -32,6 +33,7 @@ pub use fragmentation::Fragmentation;
 pub use lag::{LacpOptions, Lag};
 pub use mac_policy::MacPolicy;
 pub use metadata::{InvalidMetadata, Metadata};
+pub use mirror::{Direction, Mirror};
 pub use native::NativeEgress;
 pub use object_ref::{Kind, ObjectRef};
 pub use objects::{

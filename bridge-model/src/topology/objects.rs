@@ -5,7 +5,7 @@ use std::fmt;
 use std::net::IpAddr;
 use std::time::Duration;
 
-use super::{MacPolicy, NativeEgress, Seed, VlanSet};
+use super::{MacPolicy, Mirror, NativeEgress, Seed, VlanSet};
 use crate::compile::{MacLimit, StormLimits};
 use crate::site::groups::{ATTACHMENT, BINDING, LINK_VIDS, MAC_LIMIT};
 use crate::site::keys::{Group, Key, site_keys};
@@ -299,6 +299,8 @@ site_keys! {
             .note("See [Loop probes](spanning-tree.md#loop-probes).");
         /// Each link of the trunk announces the host, the port, the VLANs and the LAG by LLDP.
         lldp: bool = true => Key::new("lldp", BOOL).note("See [LLDP](lldp.md).");
+        /// Where copies of its frames go.
+        mirror: Mirror = Mirror::NONE => Group::<Mirror, _>::inline();
     }
     fn unattached(name: Name, gateway_bridge: Name);
 }
@@ -388,6 +390,8 @@ site_keys! {
         /// shows a loop.
         loop_probes: bool = true => Key::new("loopProbes", BOOL)
             .note("See [Loop probes](spanning-tree.md#loop-probes).");
+        /// Where copies of its frames go.
+        mirror: Mirror = Mirror::NONE => Group::<Mirror, _>::inline();
     }
     pub fn new(name: Name, bridge: Name, binding: Option<Binding>);
 }

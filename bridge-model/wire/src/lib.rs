@@ -9,6 +9,7 @@ pub mod bpdu;
 pub mod bytes;
 pub mod checksum;
 pub mod ethernet;
+pub mod filter;
 pub mod fragment;
 pub mod icmp;
 pub mod inner;

@@ -68,6 +68,10 @@ const MISTAKES: &[(&str, &str)] = &[
         "`transit` is set outside mode `stp-transparent`, where nothing passes from trunk to trunk.",
     ),
     (
+        "mirror_taken",
+        "`mirrorTo` names an interface that carries a port, a LAG or an underlay link. Copies sent there would be taken for traffic.",
+    ),
+    (
         "probes_need_mode",
         "`trunkProbes` is set outside mode `lease`. A switch sends nothing back into a LAG, and a spanning tree blocks ports on purpose.",
     ),

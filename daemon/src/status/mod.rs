@@ -212,6 +212,7 @@ fn notes(site: &SiteView, list: &mut Vec<Condition>) {
         let (reason, object) = match note {
             Note::HostUnknown { .. } => (Reason::HostUnknown, HOST.to_owned()),
             Note::Waiting { port, .. } => (Reason::PortWaiting, port.to_string()),
+            Note::MirrorWaiting { port, .. } => (Reason::NotActive, port.to_string()),
             Note::StaticNotInForce { entry, .. } => (Reason::NotActive, entry.to_string()),
             Note::TreeWithoutTransit { gateway_bridge } => {
                 (Reason::NotActive, format!("gatewayBridges/{gateway_bridge}"))
@@ -258,6 +259,9 @@ const fn remedy(note: &Note) -> Option<&'static str> {
         Note::TreeWithoutTransit { .. } => Some(
             "Set `transit: true` on the gateway bridge, or give each host only one of its trunks.",
         ),
+        Note::MirrorWaiting { .. } => {
+            Some("Add the interface (`sluice interface add`), or correct or remove `mirrorTo`.")
+        }
         Note::NativeUnlinked { .. } => {
             Some("Add a VLAN link for that VID, or remove `native` from the trunk.")
         }

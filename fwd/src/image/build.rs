@@ -16,6 +16,7 @@ use super::error::{ImageError, bound, dangling, index, too_many};
 use super::flood;
 use super::groups;
 use super::lag::Lags;
+use super::mirror;
 use super::{
     ClassEntry, ClassTable, ClassWord, FidImage, FidRules, Image, InterfaceImage, MemberImage,
     MemberRange, NO_TPID, OtherTags, PeerImage, Push, RelayImage, ReservedImage, UnderlayImage,
@@ -143,6 +144,7 @@ impl Image {
         )?;
         let port_limits = builder.port_limits();
         let storms_of_ports = builder.storms_of_ports();
+        let mirrors = mirror::build(tables, &interfaces, |at| Some(builder.ports.get(at)?.slot));
         Ok(Self {
             epoch: parts.epoch,
             mac: parts.mac,
@@ -171,6 +173,7 @@ impl Image {
                 .map(|fid| FidRules { ageing: fid.ageing, limit: fid.mac_limit })
                 .collect(),
             port_limits,
+            mirrors,
         })
     }
 }

@@ -19,6 +19,7 @@ mod flood;
 mod groups;
 mod lag;
 mod member;
+mod mirror;
 mod peer;
 mod underlay;
 
@@ -83,6 +84,8 @@ pub struct Image {
     pub(crate) vid_bases: Box<[(PortSlot, u32)]>,
     fid_rules: Box<[FidRules]>,
     port_limits: Box<[(PortSlot, MacLimit)]>,
+    /// By [`PortSlot`], up to the last port that is mirrored.
+    mirrors: Box<[Option<mirror::MirrorImage>]>,
 }
 
 /// What happens to a frame that arrives on an interface.

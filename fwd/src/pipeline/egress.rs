@@ -2,6 +2,7 @@
 
 mod end;
 mod gate;
+mod tapped;
 mod whole;
 
 use arrayvec::ArrayVec;
@@ -16,6 +17,7 @@ use super::fragment::PACKETS_PER_SECOND;
 use super::protocol::{Budget, Protocol};
 use super::reassembly::Reassembly;
 use super::rewrite::{fits, rewrite};
+use super::taps::Taps;
 use super::tunnel::flow_of;
 use crate::counters::{CounterWriter, Note, PortSlot, WITHOUT_LEASE};
 use crate::events::DropSample;
@@ -128,6 +130,7 @@ pub(super) struct Egress<F> {
     /// Limits the packets that leave in fragments.
     pub(super) fragmenting: Budget,
     pub(super) reassembly: Box<Reassembly>,
+    pub(super) taps: Taps,
     samples: Producer<DropSample>,
     bins: Box<[Bin<F>]>,
     /// Bins that hold something, each once.
@@ -152,6 +155,7 @@ impl<F: Frame> Egress<F> {
             gate,
             fragmenting: Budget::new(PACKETS_PER_SECOND, ticks_per_second),
             reassembly: Box::new(Reassembly::new(ticks_per_second)),
+            taps: Taps::default(),
             samples,
             bins: (0..interfaces).map(bin).collect(),
             filled: Vec::with_capacity(interfaces),
@@ -397,7 +401,7 @@ impl<F: Frame> Egress<F> {
         }
     }
 
-    /// A copy of `frame` for [`ahead`](Self::ahead), or the drop that takes its place.
+    /// A copy of `frame` that leaves as it is, or the drop that takes its place.
     pub(super) fn copy<I: Io<Frame = F>>(
         &mut self,
         io: &mut I,

@@ -16,6 +16,8 @@
 //!    ([`ready`]), and transmit bins ([`egress`]); flooded frames are copied here, and those for a trunk that has failed
 //!    passed on ([`redirect`]).
 //!
+//! Captures and mirrors see a burst before stage 1 and after stage 5 ([`taps`]).
+//!
 //! **Architecture invariant:** nothing here allocates, locks, makes a system call, logs, panics or
 //! calls through `dyn`, and time is an argument.
 
@@ -30,6 +32,7 @@ mod egress;
 mod encap;
 mod fragment;
 mod known;
+mod locate;
 mod lookup;
 mod parse;
 mod passing;
@@ -42,6 +45,7 @@ mod redirect;
 mod rewrite;
 mod scratch;
 mod suppress;
+mod taps;
 mod tunnel;
 mod underlay;
 mod vxlan;
@@ -124,7 +128,7 @@ impl<F: Frame> Worker<F> {
     /// A worker that has not seen a frame yet. Allocates everything that it will ever need.
     pub fn new(parts: WorkerParts) -> Self {
         let gate = Gate::new(Arc::clone(&parts.receiver.current.image.live));
-        Self {
+        let mut worker = Self {
             receiver: parts.receiver,
             reporter: Reporter::new(parts.learn),
             punt: Punt::new(parts.punt, parts.interfaces, parts.ticks_per_second),
@@ -139,14 +143,24 @@ impl<F: Frame> Worker<F> {
             scratch: Box::new(Scratch::new()),
             isa: parts.isa,
             now: 0,
-        }
+        };
+        worker.egress.taps.follow(&worker.receiver.current.image);
+        worker
     }
 
     /// Takes a new image if one was published. Call it when no frame waits in a transmit bin: at the
     /// start of a turn. True if the image changed.
     #[inline]
     pub fn poll_image(&mut self) -> bool {
-        self.receiver.poll()
+        self.receiver.has_news() && self.install_image()
+    }
+
+    #[inline(never)]
+    fn install_image(&mut self) -> bool {
+        self.egress.taps.release_image();
+        let has_changed = self.receiver.install();
+        self.egress.taps.follow(&self.receiver.current.image);
+        has_changed
     }
 
     /// The generation of the image that this worker runs.
@@ -167,6 +181,10 @@ impl<F: Frame> Worker<F> {
         self.now = now;
         if frames.is_empty() {
             return;
+        }
+        if self.egress.taps.are_on() {
+            std::hint::cold_path();
+            self.egress.tap_received(io, interface, frames, now);
         }
         let job = Job {
             installed: &mut self.receiver.current,

@@ -26,6 +26,7 @@ mod redirect;
 mod rules;
 mod scale;
 mod sharing;
+mod taps;
 mod transit;
 mod tunnels;
 mod underlay;

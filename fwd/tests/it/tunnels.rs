@@ -29,7 +29,7 @@ const TRUNK: InterfaceId = InterfaceId(0);
 const A2: InterfaceId = InterfaceId(2);
 const A3: InterfaceId = InterfaceId(3);
 /// VLAN 40 of it is the underlay.
-const UP: InterfaceId = InterfaceId(6);
+pub(crate) const UP: InterfaceId = InterfaceId(6);
 
 /// Trunk 0, access ports 2 and 3; the host h2 with three ports in the bridge, h3 with one in
 /// another, and two foreign endpoints, one of them beyond a router.
@@ -63,7 +63,7 @@ tunnels:
 - {name: near, zone: dc, remote: 192.0.2.77, bridges: [web]}
 ";
 
-fn bench() -> Bench {
+pub(crate) fn bench() -> Bench {
     let topology = site::parse("site.yaml", SITE).unwrap();
     let mut view = generate::view();
     view.interfaces[usize::from(UP.0)].mac = MacAddr::from_u64(0x0200_0000_0001);

@@ -8,6 +8,7 @@ use crate::ports::{Attachment, WorkerPorts};
 use crate::run::{Change, Loop, Rings};
 use crate::schedule::Pace;
 use crate::stall::{self, Counted, Judge, STALL, Stalls};
+use crate::tapper::{self, Tapper};
 use bridge_model::types::InterfaceId;
 use fwd::{Worker, WorkerParts};
 use rte_rs::{Eal, LcoreError, LcoreThread, Mempool};
@@ -193,6 +194,7 @@ pub struct WorkerHandle {
     thread: Option<JoinHandle<Stopped>>,
     judge: Cell<Judge>,
     originator: Option<Originator>,
+    tapper: Option<Tapper>,
     changes: Producer<Change>,
     returned: Consumer<Box<Attachment>>,
     /// How many changes have come back.
@@ -217,7 +219,8 @@ pub fn spawn(eal: &Eal, plan: WorkerPlan) -> Result<WorkerHandle, SpawnError> {
     // Each change comes back, so that the worker frees nothing.
     let (changes, change) = RingBuffer::new(CHANGES);
     let (back, returned) = RingBuffer::new(CHANGES);
-    let rings = Rings { originated, changes: change, returned: back };
+    let (tapper, taps) = tapper::channel();
+    let rings = Rings { originated, changes: change, returned: back, taps };
     let (started, report) = mpsc::sync_channel(1);
     let body = {
         let (shared, eal) = (Arc::clone(&shared), eal.clone());
@@ -255,9 +258,19 @@ pub fn spawn(eal: &Eal, plan: WorkerPlan) -> Result<WorkerHandle, SpawnError> {
     if let Ok(Err(source)) = report.recv() {
         return Err(SpawnError::Lcore { name, source });
     }
-    let (thread, originator) = (Some(thread), Some(originator));
+    let (thread, originator, tapper) = (Some(thread), Some(originator), Some(tapper));
     let judge = Cell::default();
-    Ok(WorkerHandle { name, shared, thread, judge, originator, changes, returned, changes_made: 0 })
+    Ok(WorkerHandle {
+        name,
+        shared,
+        thread,
+        judge,
+        originator,
+        tapper,
+        changes,
+        returned,
+        changes_made: 0,
+    })
 }
 
 /// Makes the calling thread a worker's.
@@ -328,6 +341,11 @@ impl WorkerHandle {
     /// `None` if it was taken already. A worker that ends sends first what it still has.
     pub const fn take_originator(&mut self) -> Option<Originator> {
         self.originator.take()
+    }
+
+    /// The way to capture on this worker; `None` if it was taken already.
+    pub const fn take_tapper(&mut self) -> Option<Tapper> {
+        self.tapper.take()
     }
 
     /// Ends a system call that the worker has been in for longer than `limit_ticks`, if it is in

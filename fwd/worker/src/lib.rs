@@ -6,6 +6,7 @@
 //!   Publisher ---- images ------------->  poll_image                  poll_image
 //!   LinkMonitor -- link flags --------->  rx queues -> burst -> bins  (the same)
 //!   Originator --- frames ------------->  originate, inject
+//!   Tapper ------- captures ----------->  start_capture, stop_capture
 //!   WorkerHandle <- stamp, cycles ------  flush -> tx queues <- hand-over ring
 //! ```
 //!
@@ -26,6 +27,7 @@ mod roster;
 mod run;
 mod schedule;
 mod stall;
+mod tapper;
 
 pub use backoff::Sharing;
 pub use frame::MbufFrame;
@@ -37,3 +39,4 @@ pub use originate::{OriginateError, Originator};
 pub use ports::{Attachment, PortPlan, WorkerPorts, distribute};
 pub use roster::Roster;
 pub use stall::Stalls;
+pub use tapper::Tapper;

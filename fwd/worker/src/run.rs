@@ -7,6 +7,7 @@ use crate::io::DpdkIo;
 use crate::originate::Originated;
 use crate::ports::Attachment;
 use crate::schedule::{Pace, Polling, Schedule, Sweep, Turn};
+use crate::tapper::TapOrders;
 use arrayvec::ArrayVec;
 use bridge_model::types::InterfaceId;
 use fwd::{BURST, FrameBurst, Worker};
@@ -36,6 +37,7 @@ pub(crate) struct Rings {
     pub(crate) originated: Consumer<Originated>,
     pub(crate) changes: Consumer<Change>,
     pub(crate) returned: Producer<Box<Attachment>>,
+    pub(crate) taps: TapOrders,
 }
 
 /// A receive queue of a worker.
@@ -134,6 +136,7 @@ impl Loop {
     fn turn(&mut self, now: u64, sweep: Sweep) -> bool {
         self.has_changed = self.worker.poll_image();
         self.change();
+        self.rings.taps.poll(&mut self.worker);
         let turn = Turn { now, pace: self.pace, sweep };
         let mut burst: FrameBurst<MbufFrame> = ArrayVec::new();
         let mut busy = self.receive.poll(&turn, |Polled { interface, queue }| {

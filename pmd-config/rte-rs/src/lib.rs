@@ -35,6 +35,7 @@ mod mempool;
 mod nic;
 pub mod offload;
 mod packet;
+mod pcap;
 mod priority;
 mod queue;
 mod remedy;
@@ -58,6 +59,7 @@ pub use mempool::{Mempool, PoolError, PoolOptions, data_room_for_mtu};
 pub use nic::{
     CONTROL_DESCRIPTORS, ControlTraffic, Fec, FlowControl, LinkDetection, NicReport, NicSettings,
 };
+pub use pcap::{FilterError, compile_filter};
 pub use priority::{PriorityGuard, PriorityMutex};
 pub use queue::{BURST, RxQueue, TxQueue};
 pub use remedy::Diagnosis;

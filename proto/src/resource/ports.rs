@@ -13,6 +13,7 @@ use bridge_model::topology::{
 use bridge_model::types::{MacAddr, Name, Tpid, VlanId};
 
 use super::mac_policy::PolicyFields;
+use super::mirror::mirror;
 use super::{admin, admin_state, ranges, raw, text};
 use crate::failure::BadField;
 use crate::field::{bad, mac, name, optional_name, optional_vid, vid};
@@ -83,6 +84,8 @@ impl From<&TrunkPort> for v1::Trunk {
             root_guard: trunk.root_guard,
             loop_probes: (!trunk.loop_probes).then_some(false),
             lldp: (!trunk.lldp).then_some(false),
+            mirror_to: text(trunk.mirror.to.as_ref()),
+            mirror_direction: v1::TrafficDirection::from(trunk.mirror.direction).into(),
         }
     }
 }
@@ -128,6 +131,8 @@ impl From<&AccessPort> for v1::AccessPort {
             storm_control: storm_control(port.storm_control),
             bpdu_guard: port.bpdu_guard,
             loop_probes: (!port.loop_probes).then_some(false),
+            mirror_to: text(port.mirror.to.as_ref()),
+            mirror_direction: v1::TrafficDirection::from(port.mirror.direction).into(),
         }
     }
 }
@@ -261,6 +266,7 @@ pub fn trunk(path: &str, id: Name, trunk: &v1::Trunk) -> Read<TrunkPort> {
         root_guard: trunk.root_guard,
         loop_probes: trunk.loop_probes.unwrap_or(true),
         lldp: trunk.lldp.unwrap_or(true),
+        mirror: mirror(path, &trunk.mirror_to, trunk.mirror_direction)?,
         name: id,
         gateway_bridge: name(&at("gateway_bridge"), &trunk.gateway_bridge)?,
     })
@@ -276,7 +282,7 @@ fn native_egress(path: &str, number: i32) -> Read<Option<NativeEgress>> {
 }
 
 /// The VIDs of ranges, at a cost that does not grow with how much they overlap.
-fn vids(path: &str, ranges: &[v1::VidRange]) -> Read<VlanSet> {
+pub fn vids(path: &str, ranges: &[v1::VidRange]) -> Read<VlanSet> {
     let mut edges = BTreeMap::<u16, i64>::new();
     for (index, range) in ranges.iter().enumerate() {
         let first = vid(&format!("{path}[{index}].first"), range.first)?;
@@ -360,6 +366,7 @@ pub fn access_port(path: &str, id: Name, port: &v1::AccessPort) -> Read<AccessPo
         storm_control,
         bpdu_guard: port.bpdu_guard,
         loop_probes: port.loop_probes.unwrap_or(true),
+        mirror: mirror(path, &port.mirror_to, port.mirror_direction)?,
         name: id,
         bridge: name(&at("bridge"), &port.bridge)?,
         binding,

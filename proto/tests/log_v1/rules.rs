@@ -23,6 +23,8 @@ macro_rules! rules {
                 TopologyError::MlagNeedsLacp { .. } => "MlagNeedsLacp",
                 // Its key needs version 2.
                 TopologyError::ProbesNeedMode { .. } => "ProbesNeedMode",
+                // Only `mirrorTo`, of version 2, can break it.
+                TopologyError::MirrorTaken { .. } => "MirrorTaken",
                 // Such values do not decode, so no entry holds them.
                 TopologyError::Overlay(OverlayError::OutOfRange { .. }) => "Overlay.OutOfRange",
                 // Only `dot1qTunnel`, of version 2, can break it.

@@ -24,7 +24,7 @@ pub(super) fn actions(changes: &InterfaceChanges) -> Actions {
     each.collect()
 }
 
-/// The actions with the ports and underlay links that each of them concerns.
+/// The actions with the ports, underlay links and mirrored ports that each of them concerns.
 pub(super) fn with_users(shared: &Shared, actions: Actions) -> Vec<v1::InterfaceChange> {
     let change = |(name, action): (String, Action)| {
         (name.clone(), v1::InterfaceChange { name, action: action.into(), ..Default::default() })
@@ -44,6 +44,13 @@ pub(super) fn with_users(shared: &Shared, actions: Actions) -> Vec<v1::Interface
             if let Some(change) = changes.get_mut(interface.as_str()) {
                 change.ports.push(format!("%{}", link.label()));
             }
+        }
+    }
+    for (port, mirror) in site.topology.mirrors() {
+        if mirror.host == shared.host.name
+            && let Some(change) = changes.get_mut(mirror.interface.as_str())
+        {
+            change.ports.push(port.to_string());
         }
     }
     changes.into_values().collect()

@@ -6,6 +6,7 @@ use rtrb::Producer;
 use wire::ethernet::Header;
 
 use super::{Bin, Egress, Origin, Queue};
+use crate::capture::{Event, Record};
 use crate::counters::{CounterWriter, Note, PortSlot};
 use crate::events::{self, DropSample};
 use crate::frame::{BURST, Frame, FrameBurst, Io};
@@ -34,6 +35,7 @@ impl<F: Frame> Egress<F> {
         reason: DropReason,
         origin: Origin,
     ) {
+        self.taps.ended(Event::Dropped(reason), frame, origin);
         if self.counters.dropped(origin.port, reason) {
             sample(&mut self.counters, &mut self.samples, frame, reason, origin);
         }
@@ -53,6 +55,9 @@ impl<F: Frame> Egress<F> {
     /// Counts a packet whose fragments did not all arrive. Those that did were consumed, so it is a copy.
     pub(in crate::pipeline) fn count_given_up(&mut self, sample: DropSample) {
         self.counters.copied(1);
+        let DropSample { reason, port, ticks, octets: len, .. } = sample;
+        let record = Record { event: Event::Dropped(reason), port, ticks, len };
+        self.taps.offer(record, sample.interface, &sample.head);
         if self.counters.dropped(sample.port, sample.reason) && self.samples.push(sample).is_err() {
             self.counters.lost().samples += 1;
         }
@@ -121,6 +126,10 @@ impl<F: Frame> Egress<F> {
     /// Sends what waits for one device. Both queues are empty afterwards.
     #[inline(never)]
     pub(super) fn send<I: Io<Frame = F>>(&mut self, io: &mut I, interface: InterfaceId, now: u64) {
+        if self.taps.are_on() {
+            std::hint::cold_path();
+            self.tap_sent(io, interface, now);
+        }
         self.send_queue(io, interface, |bin| &mut bin.ahead, I::transmit_ahead, now);
         if self.gate.is_closed(interface, || io.now(now)) {
             self.withhold(io, interface, now);
@@ -154,6 +163,7 @@ impl<F: Frame> Egress<F> {
             let reason = if up { DropReason::TxFull } else { DropReason::TxLinkDown };
             for (frame, note) in queue.frames.iter().zip(left) {
                 let origin = Origin { interface, port: note.port(), now };
+                self.taps.ended(Event::Dropped(reason), frame, origin);
                 if self.counters.dropped(origin.port, reason) {
                     sample(&mut self.counters, &mut self.samples, frame, reason, origin);
                 }

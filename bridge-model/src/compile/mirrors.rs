@@ -1,0 +1,40 @@
+//! Which ports of this host are mirrored, and to which interface.
+
+use super::local::Local;
+use super::{Note, Numbering};
+use crate::topology::{Direction, Kind, ObjectRef};
+use crate::types::{InterfaceId, PortId};
+
+/// A port whose frames are copied to an interface.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct MirrorTable {
+    /// The port.
+    pub port: PortId,
+    /// Which of its frames.
+    pub direction: Direction,
+    /// The interface that sends the copies. No port is bound to it.
+    pub to: InterfaceId,
+}
+
+/// The mirrors whose interface this host has; the others get a note.
+pub(super) fn build(
+    local: &Local<'_>,
+    numbering: &Numbering,
+    notes: &mut Vec<Note>,
+) -> Vec<MirrorTable> {
+    let trunks = local.trunks.iter().map(|it| (Kind::Trunk, &it.trunk.name, &it.trunk.mirror));
+    let accesses =
+        local.accesses.iter().map(|it| (Kind::AccessPort, &it.port.name, &it.port.mirror));
+    let mut mirrors = Vec::new();
+    for (kind, name, mirror) in trunks.chain(accesses) {
+        let Some(interface) = &mirror.to else { continue };
+        if let Some(to) = local.view.interface_id(interface) {
+            let direction = mirror.direction.unwrap_or_default();
+            mirrors.extend(numbering.port_id(name).map(|port| MirrorTable { port, direction, to }));
+        } else {
+            let (port, interface) = (ObjectRef::new(kind, name), interface.clone());
+            notes.push(Note::MirrorWaiting { port, interface });
+        }
+    }
+    mirrors
+}
