@@ -6,7 +6,8 @@ use std::{env, fs};
 
 use prost::Message;
 
-const FILES: [&str; 16] = [
+const FILES: [&str; 17] = [
+    "v1/capture",
     "v1/cluster",
     "v1/config",
     "v1/credentials",

@@ -17,7 +17,7 @@ PYTHON=/usr/bin/python3
 NEXTEST_VERSION=0.9.143
 
 # To build and to run: DPDK and its headers, a C compiler, libclang for the bindings.
-BUILD_PACKAGES=(libdpdk-dev pkg-config gcc libc6-dev clang libclang-dev)
+BUILD_PACKAGES=(libdpdk-dev libpcap-dev pkg-config gcc libc6-dev clang libclang-dev)
 # The lab: namespaces, ping, and the Python of its driver.
 LAB_PACKAGES=(iproute2 iputils-ping python3)
 # The judges of the end-to-end tests.

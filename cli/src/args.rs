@@ -1,6 +1,7 @@
 //! The command line.
 
 mod bundle;
+mod capture;
 mod changes;
 mod cluster;
 mod counters;
@@ -27,6 +28,7 @@ use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 
 pub(crate) use self::bundle::SupportBundle;
+pub(crate) use self::capture::Capture;
 pub(crate) use self::changes::{Apply, Confirm, Delete, Diff, History, RequestId, Rollback};
 pub(crate) use self::cluster::{Cluster, ClusterCertificate, ClusterJoin, ClusterToken};
 pub(crate) use self::counters::{Drops, Ports, Tunnels};
@@ -143,6 +145,8 @@ pub(crate) enum Command {
     Trace(Box<Trace>),
     /// Show what has happened: links, LAGs, tunnels, takeovers, conditions and MACs
     Events(Events),
+    /// Capture the frames of a port, VLAN or bridge, or the dropped ones, as text or for Wireshark
+    Capture(Box<Capture>),
     /// Explain a drop reason, an error, an exit code, a field or a term; needs no daemon
     Explain(Explain),
     /// Check a site file (offline) or this host, before anything is changed

@@ -10,6 +10,7 @@ use bridge_model::text::Quoted;
 use hyper_util::rt::TokioIo;
 use proto::failure::Failure as ApiFailure;
 use proto::limits::HOST_HEADER;
+use proto::v1::gateway_capture_client::GatewayCaptureClient;
 use proto::v1::gateway_cluster_client::GatewayClusterClient;
 use proto::v1::gateway_config_client::GatewayConfigClient;
 use proto::v1::gateway_credentials_client::GatewayCredentialsClient;
@@ -173,6 +174,11 @@ impl Client {
     /// The part of the API for events and the history of MACs.
     pub(crate) fn events(&self) -> GatewayEventsClient<Connection> {
         GatewayEventsClient::new(self.channel.clone())
+    }
+
+    /// The part of the API that captures frames.
+    pub(crate) fn capture(&self) -> GatewayCaptureClient<Connection> {
+        GatewayCaptureClient::new(self.channel.clone())
     }
 
     /// The cluster part of the API.

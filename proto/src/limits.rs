@@ -37,6 +37,12 @@ pub const SNAPSHOT_BYTES: usize = 512 << 20;
 /// The most watches on one member, for each role and for the local socket.
 pub const WATCHES: usize = 256;
 
+/// How long a capture lasts unless its request says.
+pub const CAPTURE_DEFAULT: Duration = Duration::from_secs(60);
+
+/// The longest capture.
+pub const CAPTURE_LONGEST: Duration = Duration::from_secs(24 * 3600);
+
 /// The most connections that one listener serves at once.
 pub const CONNECTIONS: usize = 1024;
 

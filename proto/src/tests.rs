@@ -82,6 +82,7 @@ fn the_descriptor_set_names_every_file_it_needs_and_every_service() {
         .map(|service| service.name.as_str())
         .collect();
     let all = [
+        "GatewayCapture",
         "GatewayCluster",
         "GatewayConfig",
         "GatewayCredentials",

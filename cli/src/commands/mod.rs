@@ -2,6 +2,7 @@
 
 mod apply;
 mod bundle;
+mod capture;
 mod check;
 mod cluster;
 mod confirm;
@@ -90,6 +91,7 @@ async fn talk<W: Write>(
         Command::Drops(given) => drops::run(&client, given, out).await,
         Command::Trace(given) => trace::run(&client, &given, out).await,
         Command::Events(given) => events::run(&client, given, out).await,
+        Command::Capture(given) => capture::run(&client, &given, out).await,
         Command::Apply(given) => apply::apply(&client, &given, out).await,
         Command::Set(given) => set::run(&client, &given, out).await,
         Command::Diff(given) => apply::diff(&client, &given, out).await,

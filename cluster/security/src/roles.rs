@@ -44,6 +44,8 @@ const TABLE: &[(&str, ApiRole)] = &[
     ("/sluice.v1.GatewayInterfaces/AddInterfaces", Admin),
     ("/sluice.v1.GatewayInterfaces/RemoveInterfaces", Admin),
     ("/sluice.v1.GatewayInterfaces/ReloadInterfaces", Admin),
+    // Frames are the data of those who send them.
+    ("/sluice.v1.GatewayCapture/Capture", Admin),
     ("/sluice.v1.GatewayCluster/GetCluster", Viewer),
     ("/sluice.v1.GatewayCluster/InitCluster", Admin),
     ("/sluice.v1.GatewayCluster/CreateToken", Admin),

@@ -17,6 +17,7 @@ use std::time::Duration;
 
 use cluster::api::{Api, ApiServer, ConfigService, Listener};
 use cluster::host::Cluster;
+use proto::v1::gateway_capture_server::GatewayCaptureServer;
 use proto::v1::gateway_events_server::GatewayEventsServer;
 use proto::v1::gateway_interfaces_server::GatewayInterfacesServer;
 use proto::v1::gateway_state_server::GatewayStateServer;
@@ -27,12 +28,15 @@ use tonic::service::Routes;
 use crate::api::interfaces::{Configured, InterfaceService, Registry};
 use crate::api::local_host::Local;
 use crate::api::reload::Reloader;
-use crate::api::service::{EventService, StateService, SuppressionService, TraceService};
+use crate::api::service::{
+    CaptureService, EventService, StateService, SuppressionService, TraceService,
+};
 use crate::control::ControlHandle;
 use crate::state::Shared;
 
 /// The names of our services.
-const SERVICES: [&str; 5] = [
+const SERVICES: [&str; 6] = [
+    "sluice.v1.GatewayCapture",
     "sluice.v1.GatewayState",
     "sluice.v1.GatewayEvents",
     "sluice.v1.GatewayInterfaces",
@@ -82,11 +86,13 @@ pub async fn serve(
     let routes = |config: &ConfigService| {
         let trace = TraceService::new(Arc::clone(&looked_at));
         let events = EventService::new(Arc::clone(&looked_at), config.clone());
+        let capture = CaptureService::new(Arc::clone(&looked_at), config.clone());
         let suppression = SuppressionService::new(Arc::clone(&looked_at), config.clone());
         let state = StateService::new(looked_at, control, config.clone(), Arc::clone(&registry));
         let interfaces = InterfaceService::new(Arc::clone(&registry), config.clone());
         Routes::new(GatewayStateServer::new(state))
             .add_service(GatewayEventsServer::new(events))
+            .add_service(GatewayCaptureServer::new(capture))
             .add_service(GatewayInterfacesServer::new(interfaces))
             .add_service(GatewaySuppressionServer::new(suppression))
             .add_service(GatewayTraceServer::new(trace))

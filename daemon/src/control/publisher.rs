@@ -42,8 +42,9 @@ impl Publisher {
     pub(super) fn new(
         shared: Arc<Shared>,
         mailboxes: fwd::Publisher,
-        workers: Vec<WorkerHandle>,
+        mut workers: Vec<WorkerHandle>,
     ) -> Self {
+        shared.tappers.lock().extend(workers.iter_mut().filter_map(WorkerHandle::take_tapper));
         let site = shared.site();
         let revisions = BTreeMap::from([(site.epoch, site.revision)]);
         let cluster = ClusterId::default();

@@ -25,8 +25,13 @@ impl Clock {
 
     /// What the wall clock shows now, whoever has set it.
     #[expect(clippy::disallowed_methods, reason = "the daemon is where time comes from")]
+    pub fn system_time(&self) -> SystemTime {
+        SystemTime::now()
+    }
+
+    /// The same, to the millisecond.
     pub fn wall(&self) -> WallTime {
-        let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+        let since = self.system_time().duration_since(UNIX_EPOCH).unwrap_or_default();
         WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
     }
 

@@ -35,6 +35,7 @@ use cluster::inbox::Inbox;
 use cluster::security::expiry::Expiry;
 use fwd::counters::{CounterSlots, PastCounts, Snapshot};
 use fwd::{Learner, Released};
+use fwd_worker::Tapper;
 use parking_lot::{Mutex, RwLock};
 use tokio::sync::watch;
 
@@ -242,6 +243,8 @@ pub struct Shared {
     pub learning: Mutex<Learning>,
     /// The workers.
     pub workers: Vec<WorkerView>,
+    /// The way to capture on each of them.
+    pub tappers: Mutex<Vec<Tapper>>,
     /// The interfaces.
     pub interfaces: InterfaceTable,
     /// What was counted for names whose counters have gone to others.
@@ -278,6 +281,7 @@ impl Shared {
             lint,
             learning,
             workers,
+            tappers: Mutex::default(),
             interfaces: InterfaceTable::default(),
             past_counts: Mutex::default(),
             protocols,

@@ -134,6 +134,11 @@ impl WorkerView {
         ticks_as_time(rte_rs::ticks().saturating_sub(alive_at), self.ticks_per_second)
     }
 
+    /// So many of its ticks as time.
+    pub fn time_of(&self, ticks: u64) -> Duration {
+        ticks_as_time(ticks, self.ticks_per_second)
+    }
+
     /// The image it runs.
     pub fn epoch(&self) -> Epoch {
         Epoch(self.epoch.load(Ordering::Relaxed))

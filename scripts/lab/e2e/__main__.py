@@ -50,6 +50,7 @@ OPERATE = {
     "operate_metrics": ("prometheus",),
     "operate_web": ("chromium", "chromium-driver", "libnss3-tools", "fonts-dejavu-core", "python3-venv"),
     "operate_top": ("tmux",),
+    "operate_capture": (),
 }
 PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE)}
 # Only when they are named.

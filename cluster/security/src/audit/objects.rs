@@ -57,6 +57,9 @@ audited! {
     v1::ReloadInterfacesRequest, |_it| None, dry_run: validate_only;
     v1::AddInterfacesResponse, |it| it.changes.iter().filter_map(|it| named("interfaces", &it.name));
     v1::ReloadInterfacesResponse, |it| it.changes.iter().filter_map(|it| named("interfaces", &it.name));
+    v1::CaptureRequest, |it| it.ports.iter().filter_map(|name| named("ports", name))
+        .chain(it.interfaces.iter().filter_map(|name| named("interfaces", name)))
+        .chain(named("bridges", &it.bridge));
     v1::CreateTokenRequest, |it| named("tokens", &it.name);
     v1::CreateTokenResponse, |it| named("tokens", &it.name);
     v1::RevokeTokenRequest, |it| named("tokens", &it.name);
@@ -90,6 +93,7 @@ audited! {
     v1::RotateCaResponse;
     v1::SnapshotRequest;
     v1::UndrainHostResponse;
+    ReceiverStream<Result<v1::CaptureResponse, tonic::Status>>;
     ReceiverStream<Result<v1::SnapshotChunk, tonic::Status>>;
 }
 

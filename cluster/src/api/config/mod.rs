@@ -65,6 +65,11 @@ impl ConfigService {
         Self { changer: Changer { backend, host }, door, watches, stopping }
     }
 
+    /// Becomes true when the API stops: the streams of other services end then, too.
+    pub fn stopping(&self) -> channel::Receiver<bool> {
+        self.stopping.clone()
+    }
+
     /// Does the `work` of a changing method of another service of this host for whom the role allows
     /// it, and writes down what became of it.
     ///

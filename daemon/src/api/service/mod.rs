@@ -1,6 +1,7 @@
 //! The gRPC services: requests in, replies out. No decision is made here.
 
 mod accounting;
+mod capture;
 mod drops;
 mod events;
 mod macs;
@@ -15,6 +16,7 @@ mod tunnels;
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
+pub use capture::CaptureService;
 pub use events::EventService;
 pub use state::StateService;
 pub(crate) use status::condition;

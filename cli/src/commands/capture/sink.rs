@@ -1,0 +1,159 @@
+//! Where captured frames go: pcapng in a file or a pipe, or text on stdout.
+
+use std::collections::BTreeMap;
+use std::fs::File;
+use std::io::{self, IsTerminal as _, Write};
+use std::os::unix::fs::OpenOptionsExt as _;
+use std::path::{Path, PathBuf};
+
+use proto::v1::CapturedFrame;
+
+use super::End;
+use super::pcapng::Pcapng;
+use crate::args::Capture;
+use crate::failure::Failure;
+use crate::output::{Colour, Format, Output, Report, Tone, escaped_json, moment, word};
+
+/// Takes frames one by one, and writes them a message at a time.
+pub(super) struct Sink {
+    form: Form,
+    /// `None` is stdout.
+    file: Option<(PathBuf, File)>,
+}
+
+enum Form {
+    Pcapng(Box<Pcapng>),
+    Text { format: Format, colour: Colour, pending: Vec<u8> },
+}
+
+/// The file of `--write`, unless that names stdout.
+pub(super) fn file_of(given: &Capture) -> Option<&Path> {
+    given
+        .write
+        .as_deref()
+        .filter(|path| *path != Path::new("-") && *path != Path::new("/dev/stdout"))
+}
+
+pub(super) fn refuse_terminal(given: &Capture) -> Result<(), Failure> {
+    let is_stdout = given.write.is_some() && file_of(given).is_none();
+    if is_stdout && io::stdout().is_terminal() { Err(terminal()) } else { Ok(()) }
+}
+
+fn terminal() -> Failure {
+    Failure::Usage(
+        "pcapng is binary and is not written to a terminal\n  \
+         name a file with -w FILE, add a reader such as `| tshark -r -`, or leave -w out for text"
+            .to_owned(),
+    )
+}
+
+impl Sink {
+    pub(super) fn open<W>(given: &Capture, host: &str, out: &Output<W>) -> Result<Self, Failure> {
+        let form = if given.write.is_some() {
+            Form::Pcapng(Box::new(Pcapng::new(host, given.size).map_err(unencodable)?))
+        } else {
+            Form::Text { format: out.format, colour: out.colour, pending: Vec::new() }
+        };
+        let Some(path) = file_of(given) else { return Ok(Self { form, file: None }) };
+        // Frames are other people's data.
+        let file = File::options().write(true).create(true).truncate(true).mode(0o600).open(path);
+        let file = file.map_err(|source| Failure::Write { path: path.to_owned(), source })?;
+        if file.is_terminal() {
+            return Err(terminal());
+        }
+        Ok(Self { form, file: Some((path.to_owned(), file)) })
+    }
+
+    /// False if the frame would exceed `--size`.
+    pub(super) fn add(&mut self, frame: &CapturedFrame) -> Result<bool, Failure> {
+        match &mut self.form {
+            Form::Pcapng(pcapng) => pcapng.add(frame).map_err(unencodable),
+            Form::Text { format, colour, pending } => {
+                print(frame, &mut Output::new(pending, *format, *colour)).map(|()| true)
+            }
+        }
+    }
+
+    /// Writes what was added. Says so if nobody reads any more.
+    pub(super) fn flush(&mut self) -> Result<Option<End>, Failure> {
+        let bytes = match &mut self.form {
+            Form::Pcapng(pcapng) => pcapng.take(),
+            Form::Text { pending, .. } => std::mem::take(pending),
+        };
+        let written = match &mut self.file {
+            Some((_, file)) => file.write_all(&bytes),
+            None => io::stdout().write_all(&bytes).and_then(|()| io::stdout().flush()),
+        };
+        match (written, &self.file) {
+            (Ok(()), _) => Ok(None),
+            (Err(error), _) if error.kind() == io::ErrorKind::BrokenPipe => {
+                Ok(Some(End::ReaderGone))
+            }
+            (Err(source), Some((path, _))) => Err(Failure::Write { path: path.clone(), source }),
+            (Err(error), None) => Err(Failure::Output(error)),
+        }
+    }
+
+    /// Ends a pcapng with its statistics; `missed` is by port.
+    pub(super) fn close(mut self, missed: &BTreeMap<String, u64>) -> Result<(), Failure> {
+        if let Form::Pcapng(pcapng) = &mut self.form {
+            pcapng.finish(missed).map_err(unencodable)?;
+        }
+        self.flush().map(drop)
+    }
+}
+
+#[expect(clippy::needless_pass_by_value, reason = "it is given to `map_err`")]
+fn unencodable(error: pcap_file::PcapError) -> Failure {
+    Failure::Encode { format: "pcapng", reason: error.to_string() }
+}
+
+/// A line of text or of JSON, or a YAML document.
+fn print<W: Write>(frame: &CapturedFrame, out: &mut Output<W>) -> Result<(), Failure> {
+    if out.format == Format::Json {
+        let json = serde_json::to_string(frame)
+            .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })?;
+        return out.raw(&(escaped_json(&json) + "\n"));
+    }
+    if out.format == Format::Yaml {
+        out.raw("---\n")?;
+    }
+    let text = line(frame, out.colour);
+    out.report(&Report { value: frame, names: vec![frame.port.clone()], text })
+}
+
+fn line(frame: &CapturedFrame, colour: Colour) -> String {
+    let CapturedFrame { port, frame_length, summary, drop_reason, .. } = frame;
+    let time = frame.time.unwrap_or_default();
+    let (second, micros) = (moment(&time), time.nanos / 1000);
+    let second = second.rsplit(' ').next().unwrap_or_default();
+    let direction = word(frame.direction().as_str_name(), "TRAFFIC_DIRECTION_");
+    let verdict = match drop_reason.as_str() {
+        "" => String::new(),
+        reason => colour.paint(Tone::Bad, &format!(" drop {reason}")),
+    };
+    format!("{second}.{micros:06} {port} {direction}{verdict}: {summary}, {frame_length} bytes\n")
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::v1::TrafficDirection;
+
+    use super::*;
+
+    #[test]
+    fn a_line_has_time_port_direction_verdict_and_headers() {
+        let frame = CapturedFrame {
+            time: Some(pbjson_types::Timestamp { seconds: 3723, nanos: 4_000 }),
+            port: "trunks/t1".to_owned(),
+            direction: TrafficDirection::Rx.into(),
+            drop_reason: "vlan_unknown".to_owned(),
+            frame_length: 64,
+            summary: "a > b".to_owned(),
+            ..Default::default()
+        };
+
+        let expected = "01:02:03.000004 trunks/t1 rx drop vlan_unknown: a > b, 64 bytes\n";
+        assert_eq!(line(&frame, Colour::Off), expected);
+    }
+}

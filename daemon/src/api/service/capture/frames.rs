@@ -1,0 +1,138 @@
+//! From the workers' rings to the messages of a capture.
+
+use std::collections::BTreeMap;
+use std::time::{SystemTime, UNIX_EPOCH};
+
+use bridge_model::catalog::reason::{DropReason, Stage};
+use fwd::capture::{Event, Reader, Record};
+use fwd::counters::{Owner, PortSlot};
+use proto::v1::{self, TrafficDirection};
+
+use super::request::Plan;
+use crate::api::service::timestamp;
+use crate::state::Shared;
+use crate::status::owner_text;
+
+/// A message is full at this many bytes, so that making it keeps other requests waiting only briefly.
+const MESSAGE_BYTES: usize = 128 << 10;
+/// What a frame adds to a message beside its own bytes, roughly.
+const FRAME_OVERHEAD: usize = 128;
+
+/// The frames of all workers, in the order of time.
+#[derive(Debug)]
+pub(super) struct Frames {
+    /// By worker.
+    pub(super) readers: Vec<Reader>,
+    /// Frames that went into messages.
+    pub(super) delivered: u64,
+    /// Missed frames that a message has told of.
+    pub(super) missed: u64,
+    missed_by_port: BTreeMap<PortSlot, u64>,
+    names: BTreeMap<PortSlot, String>,
+    last_time: SystemTime,
+}
+
+impl Frames {
+    pub(super) const fn new() -> Self {
+        Self {
+            readers: Vec::new(),
+            delivered: 0,
+            missed: 0,
+            missed_by_port: BTreeMap::new(),
+            names: BTreeMap::new(),
+            last_time: UNIX_EPOCH,
+        }
+    }
+
+    /// The site has changed, and a slot may stand for another port.
+    pub(super) fn forget_names(&mut self) {
+        self.names.clear();
+    }
+
+    /// Whether a frame waits that the capture still wants.
+    pub(super) fn has_more(&self, plan: &Plan) -> bool {
+        self.delivered < plan.selection.count && self.earliest().is_some()
+    }
+
+    /// The frames that wait, as many as a message takes, and the news of missed ones.
+    pub(super) fn message(&mut self, shared: &Shared, plan: &Plan) -> v1::CaptureResponse {
+        // Both clocks are read for each message: DPDK knows the rate of the workers' clock only roughly.
+        let (wall, ticks) = (shared.clock.system_time(), rte_rs::ticks());
+        let mut frames = Vec::new();
+        let mut len = 0;
+        while len < MESSAGE_BYTES
+            && self.delivered < plan.selection.count
+            && let Some(at) = self.earliest()
+            && let Some((record, bytes)) = self.readers.get_mut(at).and_then(Reader::pop)
+            && let Some(worker) = shared.workers.get(at)
+        {
+            let time = match ticks.checked_sub(record.ticks) {
+                Some(age) => wall - worker.time_of(age),
+                None => wall + worker.time_of(record.ticks - ticks),
+            };
+            self.last_time = self.last_time.max(time);
+            self.delivered += 1;
+            len += bytes.len() + FRAME_OVERHEAD;
+            let summary = plan.with_summary.then(|| wire::text::describe(&bytes));
+            frames.push(v1::CapturedFrame {
+                time: Some(timestamp(self.last_time)),
+                port: self.name(shared, record.port),
+                worker: worker.index,
+                summary: summary.unwrap_or_default(),
+                octets: bytes.into(),
+                ..frame(record)
+            });
+        }
+        v1::CaptureResponse { frames, missed: self.newly_missed(shared), ..Default::default() }
+    }
+
+    /// The worker whose next frame is the oldest.
+    fn earliest(&self) -> Option<usize> {
+        let next = self.readers.iter().map(Reader::next_ticks).enumerate();
+        next.filter_map(|(at, ticks)| Some((ticks?, at))).min().map(|(_, at)| at)
+    }
+
+    fn newly_missed(&mut self, shared: &Shared) -> Vec<v1::MissedFrames> {
+        let missed = self.readers.iter().map(Reader::missed).sum();
+        if std::mem::replace(&mut self.missed, missed) == missed {
+            return Vec::new();
+        }
+        let mut by_port = BTreeMap::<PortSlot, u64>::new();
+        for (port, frames) in self.readers.iter().flat_map(Reader::missed_by_port) {
+            *by_port.entry(port).or_default() += frames;
+        }
+        by_port.retain(|port, frames| self.missed_by_port.insert(*port, *frames) != Some(*frames));
+        let named = |(port, frames)| v1::MissedFrames { port: self.name(shared, port), frames };
+        by_port.into_iter().map(named).collect()
+    }
+
+    fn name(&mut self, shared: &Shared, port: PortSlot) -> String {
+        let look_up = || {
+            let site = shared.site();
+            owner_text(&site, site.slots.owners().get(port.index()).unwrap_or(&Owner::Unattributed))
+        };
+        self.names.entry(port).or_insert_with(look_up).clone()
+    }
+}
+
+/// What a record says by itself.
+fn frame(record: Record) -> v1::CapturedFrame {
+    let (direction, reason) = match record.event {
+        Event::Received => (TrafficDirection::Rx, ""),
+        Event::Sent => (TrafficDirection::Tx, ""),
+        Event::Dropped(reason) if is_on_way_out(reason) => (TrafficDirection::Tx, reason.name()),
+        Event::Dropped(reason) => (TrafficDirection::Rx, reason.name()),
+    };
+    v1::CapturedFrame {
+        direction: direction.into(),
+        drop_reason: reason.to_owned(),
+        frame_length: record.len,
+        ..Default::default()
+    }
+}
+
+/// Such drops count for the port that the frame should have left by.
+fn is_on_way_out(reason: DropReason) -> bool {
+    reason.stage() == Stage::Transmit
+        || matches!(reason, DropReason::TunnelNoRoute | DropReason::NeighborUnresolved)
+}
