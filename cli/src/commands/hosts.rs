@@ -1,5 +1,6 @@
 //! `--host` and `--all-hosts`: one command's view of this host, of another one, or of all.
 
+use std::collections::HashSet;
 use std::fmt::Write as _;
 use std::io::Write;
 
@@ -177,7 +178,9 @@ pub(super) fn report_all<T: Serialize, W: Write>(
         error: result.as_ref().err().map(Unanswered::from),
     });
     let views = || answers.iter().filter_map(|answer| answer.result.as_ref().ok());
-    let names = views().flat_map(|view| view.names.iter().cloned()).collect();
+    let mut seen = HashSet::new();
+    let names = views().flat_map(|view| &view.names).filter(|name| seen.insert(*name));
+    let names = names.cloned().collect();
     out.report(&Report { value: &All { hosts: entries.collect() }, names, text })?;
     let failed = || answers.iter().filter_map(|one| Some((&one.host, one.result.as_ref().err()?)));
     if let Some((_, first)) = failed().next() {

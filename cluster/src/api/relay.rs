@@ -12,23 +12,25 @@ mod local;
 mod methods;
 mod opaque;
 
-use std::sync::Arc;
+use std::collections::HashMap;
+use std::sync::{Arc, Weak};
 
 use axum::extract::{Request as HttpRequest, State};
 use axum::middleware::Next;
 use axum::response::{IntoResponse as _, Response};
 use bridge_model::nearest::nearest;
-use bridge_model::replicated::Member;
+use bridge_model::replicated::{Member, NodeId};
 use bridge_model::text::Quoted;
 use bridge_model::types::Name;
 use cluster_security::{Caller, roles};
+use parking_lot::Mutex;
 use prost::Message;
 use prost::bytes::Bytes;
 use proto::failure::Failure;
 use proto::limits::{HOST_HEADER, RELAY_TIME, RELAYED_REQUEST_BYTES};
 use proto::v1::ErrorReason;
 use tokio::sync::Semaphore;
-use tokio::time::timeout;
+use tokio::time::{Instant, timeout_at};
 use tonic::server::Grpc;
 use tonic::service::Routes;
 use tonic::{Request, Status};
@@ -40,6 +42,9 @@ use crate::host::Call;
 
 /// How many calls this host has under way to other members at once.
 const ASKING: usize = 32;
+
+/// How many of them to one member: those who keep asking a dead one must not use up all.
+const ASKING_ONE: usize = 4;
 
 /// Who reads what on which host.
 #[derive(Clone, Copy, Debug)]
@@ -58,6 +63,8 @@ pub struct Relay {
     backend: Arc<dyn Backend>,
     local: Arc<Local>,
     slots: Arc<Semaphore>,
+    /// The slots of each member, for as long as a call holds one or waits.
+    member_slots: Arc<Mutex<HashMap<NodeId, Weak<Semaphore>>>>,
 }
 
 impl Relay {
@@ -67,7 +74,8 @@ impl Relay {
         let local = Arc::new(Local::new(routes, backend.options()));
         let answerer = Arc::downgrade(&local);
         backend.answer_relayed(answerer);
-        Self { backend, local, slots: Arc::new(Semaphore::new(ASKING)) }
+        let slots = Arc::new(Semaphore::new(ASKING));
+        Self { backend, local, slots, member_slots: Arc::default() }
     }
 
     /// The answer of a method.
@@ -108,9 +116,23 @@ impl Relay {
             return Err(Failure::new(ErrorReason::LimitExceeded, message).into());
         }
         let member = self.member(host)?;
-        let slot = timeout(RELAY_TIME, self.slots.acquire()).await.ok().and_then(Result::ok);
+        // With the call itself, this stays below the time for which `sluice` waits.
+        let deadline = Instant::now() + RELAY_TIME / 2;
+        let turn = timeout_at(deadline, self.slots_of(member.id).acquire_owned()).await;
+        let _turn = turn.ok().and_then(Result::ok).ok_or_else(|| backlog(&member.name))?;
+        let slot = timeout_at(deadline, self.slots.acquire()).await.ok().and_then(Result::ok);
         let _slot = slot.ok_or_else(|| overloaded(&self.backend.options().name))?;
         self.backend.relay(&member, call).await
+    }
+
+    fn slots_of(&self, member: NodeId) -> Arc<Semaphore> {
+        let mut all = self.member_slots.lock();
+        all.retain(|_, slots| slots.strong_count() > 0);
+        all.get(&member).and_then(Weak::upgrade).unwrap_or_else(|| {
+            let slots = Arc::new(Semaphore::new(ASKING_ONE));
+            all.insert(member, Arc::downgrade(&slots));
+            slots
+        })
     }
 
     fn member(&self, host: &str) -> Result<Member, Failure> {
@@ -172,7 +194,41 @@ fn not_relayed(method: &str) -> Failure {
     Failure::new(ErrorReason::FieldInvalid, message)
 }
 
+fn backlog(member: &Name) -> Failure {
+    let message = format!("{member} does not answer: earlier requests to it are still waiting");
+    Failure::new(ErrorReason::MemberUnreachable, message).with("member", member)
+}
+
 fn overloaded(member: &Name) -> Failure {
     let message = format!("{member} is busy with other relayed requests: try again");
     Failure::new(ErrorReason::Overloaded, message).with("member", member)
+}
+
+#[cfg(test)]
+mod tests {
+    use bridge_model::replicated::{MemberRole, Members};
+    use futures_util::StreamExt as _;
+    use futures_util::stream::FuturesUnordered;
+    use proto::v1;
+
+    use super::*;
+    use crate::api::testing::{FakeMember, failure, member};
+
+    #[tokio::test(start_paused = true)]
+    async fn those_who_keep_asking_a_dead_member_leave_room_for_the_others() {
+        let backend = FakeMember::new();
+        let others = [member(2, "dead", MemberRole::Witness), member(3, "gw-b", MemberRole::Host)];
+        backend.replace(|state| state.members = Members::new(others, []));
+        let relay = Relay::new(Arc::new(backend), Routes::default());
+        let (caller, request) = (Caller::local("root"), v1::GetStatusRequest {});
+        let method = "/sluice.v1.GatewayState/GetStatus";
+        let ask =
+            |host| relay.read::<v1::Status>(Reading { caller: &caller, host, method }, &request);
+        let mut dead: FuturesUnordered<_> = (0..2 * ASKING).map(|_| ask("dead")).collect();
+
+        let refused = dead.next().await.unwrap().unwrap_err();
+
+        assert_eq!(failure(refused).reason, ErrorReason::MemberUnreachable);
+        assert_eq!(ask("gw-b").await.unwrap(), v1::Status::default());
+    }
 }

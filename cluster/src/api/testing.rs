@@ -191,8 +191,12 @@ impl Backend for FakeMember {
     fn announced(&self, _: NodeId) -> u64 {
         0
     }
-    async fn relay(&self, _: &Member, _: Call) -> Result<prost::bytes::Bytes, tonic::Status> {
-        Ok(not_here()?)
+    /// A witness never answers, and every other member with an empty message.
+    async fn relay(&self, to: &Member, _: Call) -> Result<prost::bytes::Bytes, tonic::Status> {
+        if to.role == MemberRole::Witness {
+            std::future::pending::<()>().await;
+        }
+        Ok(prost::bytes::Bytes::new())
     }
     fn answer_relayed(&self, _: std::sync::Weak<dyn Answerer>) {}
     async fn init(&self) -> Result<v1::InitClusterResponse, Failure> {

@@ -145,8 +145,11 @@ pub(super) fn of_fencing(longest_stall: Option<Duration>) -> Event {
 }
 
 pub(super) fn of_raised(condition: &Condition) -> Event {
-    let Condition { reason, object, message, .. } = condition;
-    Event::new(EventType::ConditionRaised, object, format!("{}: {message}", reason.word()))
+    let Condition { reason, object, message, cause, .. } = condition;
+    let cause = cause.as_ref().map_or_else(String::new, |cause| {
+        format!(" (cause: {} on {})", cause.reason.word(), cause.object)
+    });
+    Event::new(EventType::ConditionRaised, object, format!("{}: {message}{cause}", reason.word()))
         .severity(reason.severity())
         .detail(Detail::Condition(*reason))
 }

@@ -47,6 +47,7 @@ const PRIVATE: &[[&str; 3]] = &[
     ["revisions on a page", "cluster/src/api/config/read.rs", "REVISIONS_LIMIT"],
     ["headers of a request", "cluster/src/api/server.rs", "HEADERS"],
     ["time until an answer", "cluster/src/api/server.rs", "REQUEST_TIMEOUT"],
+    ["relayed requests at once", "cluster/src/api/relay.rs", "ASKING_ONE"],
     ["relayed requests at once", "cluster/src/api/relay.rs", "ASKING"],
     ["relayed requests at once", "cluster/src/api/relay/local.rs", "ANSWERING"],
     ["TLS handshakes", "cluster/security/src/accept.rs", "HANDSHAKES"],
