@@ -5,6 +5,7 @@ Two gateways, a compute host and a witness. An underlay cable is pulled, both tr
 
 import json
 import os
+import re
 import subprocess
 from pathlib import Path
 from typing import Any
@@ -73,10 +74,16 @@ class Site:
 
 def run(report: Report) -> None:
     with Pair(report) as pair:
+        _without_remote_api(Path(pair.gateways[COMPUTE].node_file))
         pair.form()
         site = Site(report, pair)
         for step in (_other_hosts, _remote_viewer, _underlay_cable, _trunk_cables, _dead_members):
             step(site)
+
+
+def _without_remote_api(node_file: Path) -> None:
+    """A compute host cannot issue a certificate for its API, and would warn of that. Relayed reads need none."""
+    node_file.write_text(re.sub(r"\[api\]\n.*\n", "", node_file.read_text(encoding="utf-8")), encoding="utf-8")
 
 
 def _other_hosts(site: Site) -> None:
@@ -114,7 +121,13 @@ def _other_hosts(site: Site) -> None:
 def _remote_viewer(site: Site) -> None:
     first = site.pair.gateways[_FIRST]
     token, ca = Path(first.path("viewer.token")), Path(first.path("ca.crt"))
-    token.write_text(site.value(_FIRST, "cluster", "token", "--api", "viewer", "--name", "noc")["token"], encoding="utf-8")
+    made: dict[str, Any] = {}
+
+    def is_made() -> bool:  # on a busy machine, an election may come between
+        made.update(site.value(_FIRST, "cluster", "token", "--api", "viewer"))
+        return "token" in made
+    wait_until(is_made, _PATIENCE, 1)
+    token.write_text(made["token"], encoding="utf-8")
     ca.write_text(site.ask(_FIRST, "cluster", "ca").stdout, encoding="utf-8")
     first.wait_api()
     done = netns.run("ip", "netns", "exec", first.namespace, os.environ["SLUICE"], "--endpoints", f"{first.address}:{API}",
