@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::io::{self, Write};
 use std::time::Duration;
 
+use proto::failure::Failure as ApiFailure;
 use proto::resource;
 use proto::v1::capture_response::End as WireEnd;
 use proto::v1::{CaptureRequest, CaptureResponse, TrafficDirection};
@@ -22,6 +23,8 @@ use crate::failure::Failure;
 use crate::output::{Colour, Output, Report, duration, escaped_lines, grouped};
 
 const TASK: &str = "capture";
+/// How long frames are still read after a signal: the last ones are often those that the user waited for.
+const GRACE: Duration = Duration::from_millis(250);
 
 /// Why a capture ended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -93,10 +96,16 @@ pub(super) async fn run<W: Write>(
     tell(&format!("capturing on {} for at most {}", first.host, duration(given.duration)));
 
     let mut tally = Tally::default();
+    let signalled = async {
+        tokio::select! {
+            _ = interrupt.recv() => {}
+            _ = terminate.recv() => {}
+        }
+        tokio::time::sleep(GRACE).await;
+    };
     let end = tokio::select! {
         end = copy(client, (first, messages), given.duration, &mut sink, &mut tally) => end,
-        _ = interrupt.recv() => Ok(End::Signal),
-        _ = terminate.recv() => Ok(End::Signal),
+        () = signalled => Ok(End::Signal),
     };
     // A capture that broke off gets its statistics, too.
     let closed = sink.close(&tally.missed);
@@ -130,6 +139,9 @@ async fn next(
 ) -> Result<CaptureResponse, Failure> {
     match tokio::time::timeout(limit, messages.message()).await {
         Ok(Ok(Some(message))) => Ok(message),
+        Ok(Err(status)) if ApiFailure::from_status(&status).is_some() => {
+            Err(Failure::Api { task: TASK.to_owned(), status: status.into() })
+        }
         Ok(Ok(None) | Err(_)) => Err(Failure::Incomplete { what: "the capture" }),
         Err(_) => Err(client.late(TASK)),
     }

@@ -94,10 +94,13 @@ impl Session {
         client.send(Ok(v1::CaptureResponse { host, ..Default::default() })).await.ok()?;
         loop {
             // Frames are taken only when there is room, so none is lost when this future is dropped.
-            let room = client.reserve().await.ok()?;
+            let room = timeout(POLL, client.reserve()).await;
+            // Also while the client stalls: the numbers of what was removed are given out again.
             if !self.follow_site() {
                 return Some(End::Removed);
             }
+            let Ok(room) = room else { continue };
+            let room = room.ok()?;
             let message = self.frames.message(&self.shared, &self.plan);
             if !message.frames.is_empty() || !message.missed.is_empty() {
                 room.send(Ok(message));
