@@ -20,6 +20,7 @@ pub(super) struct Document<'n> {
     pub(super) topology: Topology,
     pub(super) errors: Errors,
     nodes: BTreeMap<ObjectRef, &'n Node>,
+    failover: Option<&'n Node>,
     /// Kinds of which an object could not be read: references to them may well be right.
     incomplete: BTreeSet<Kind>,
 }
@@ -97,7 +98,8 @@ impl<'n> Document<'n> {
         }
     }
 
-    fn set_failover(&mut self, node: &Node) -> Option<()> {
+    fn set_failover(&mut self, node: &'n Node) -> Option<()> {
+        self.failover = Some(node);
         let (timers, metadata) = failover::read(&mut self.errors, node)?;
         self.topology.set_metadata(Failover::reference(), metadata);
         if self.topology.failover.replace(timers).is_some() {
@@ -141,6 +143,16 @@ impl<'n> Document<'n> {
         self.nodes.insert(reference, node);
         slot(&mut self.topology).insert(key, value);
         Some(())
+    }
+
+    /// The keys that stand in each object, with or without a value.
+    pub(super) fn written_keys(self) -> BTreeMap<ObjectRef, BTreeSet<String>> {
+        let keys = |node: &Node| match &node.value {
+            Value::Map(entries) => entries.iter().map(|(_, key, _)| key.clone()).collect(),
+            _ => BTreeSet::new(),
+        };
+        let failover = self.failover.map(|node| (Failover::reference(), node));
+        self.nodes.into_iter().chain(failover).map(|(object, node)| (object, keys(node))).collect()
     }
 
     /// Adds the limits that are not kept when the objects are laid over `base`, at the places of the

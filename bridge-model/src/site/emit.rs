@@ -26,3 +26,27 @@ pub fn to_yaml(topology: &Topology) -> String {
     }
     yaml
 }
+
+/// The same for a person to change: one key to a line, and those at their default as comments.
+pub fn to_editable(topology: &Topology) -> String {
+    let mut yaml = String::new();
+    let mut last = None;
+    for (object, mut fields) in topology.described() {
+        if last.replace(object.kind) != Some(object.kind) {
+            _ = writeln!(yaml, "{}:", object.kind.collection());
+        }
+        let is_single = object.kind == Kind::Failover;
+        fields.sort_by_key(|field| field.is_default);
+        for (index, field) in fields.iter().enumerate() {
+            let indent = match index {
+                _ if is_single => "  ",
+                0 => "  - ",
+                _ => "    ",
+            };
+            // A mapping of comments alone would be no object.
+            let comment = if field.is_default && index > 0 { "# " } else { "" };
+            _ = writeln!(yaml, "{indent}{comment}{}: {}", field.key, field.value);
+        }
+    }
+    yaml
+}

@@ -23,12 +23,14 @@ pub(crate) mod storm;
 mod suggest;
 pub(crate) mod values;
 
-pub use emit::to_yaml;
+use std::collections::{BTreeMap, BTreeSet};
+
+pub use emit::{to_editable, to_yaml};
 pub use error::{OtherPlace, SiteError, SiteErrors};
 pub use keys::KeyInfo;
 pub use reference::reference;
 
-use crate::topology::{Failover, Topology};
+use crate::topology::{Failover, ObjectRef, Topology};
 
 /// Reads a site file. Every error is found at once: unknown keys, values, and the limits of
 /// [`Topology::check`]; only a text that is not YAML at all ends at its first error. `source_name`
@@ -51,6 +53,11 @@ pub fn parse_over(source_name: &str, text: &str, base: &Topology) -> Result<Topo
 /// Reads the objects of a document without looking at their references or the limits between them.
 pub fn parse_objects(source_name: &str, text: &str) -> Result<Topology, SiteErrors> {
     read(source_name, text, None)
+}
+
+/// The keys that a document writes for each of its objects. Objects that cannot be read are missing.
+pub fn written_keys(text: &str) -> BTreeMap<ObjectRef, BTreeSet<String>> {
+    node::read(text).map(|root| document::Document::read(&root).written_keys()).unwrap_or_default()
 }
 
 fn read(source_name: &str, text: &str, base: Option<&Topology>) -> Result<Topology, SiteErrors> {

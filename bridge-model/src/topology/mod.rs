@@ -21,6 +21,7 @@ mod objects;
 mod overlay;
 mod overlay_error;
 mod seed;
+mod selector;
 mod value;
 mod vlan_set;
 
@@ -47,6 +48,7 @@ pub use overlay::{
 };
 pub use overlay_error::{OverlayError, Spot};
 pub use seed::{InvalidSeed, Seed};
+pub use selector::{InvalidSelector, Selector};
 pub use value::Value;
 pub use vlan_set::VlanSet;
 
