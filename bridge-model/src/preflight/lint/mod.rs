@@ -9,12 +9,13 @@ mod overlay;
 mod report;
 mod warning;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 pub use capacity::{Excess, Limit, warnings_of_change};
 pub use report::{Line, SHOWN_PER_PROBLEM, fold, notes, worsened};
 pub use warning::{Problem, Warning};
 
+use crate::lacp::Mode;
 use crate::topology::{Kind, LinkKey, Topology, VlanSet};
 use crate::types::{Name, VlanId};
 
@@ -48,7 +49,20 @@ pub fn hints(site: &Topology) -> Vec<Warning> {
         };
         Some(Warning::new(Kind::Trunk, name, problem))
     });
-    hints.collect()
+    let lags = site.lags.values().filter(|lag| lag.lacp.mode == Mode::Static && lag.lacp.fallback);
+    let lags = lags.map(|lag| Warning::new(Kind::Lag, &lag.name, Problem::FallbackWithoutLacp));
+    let seeded = site.static_macs.values().filter(|entry| !entry.seed.is_empty());
+    let seeded: BTreeSet<&Name> = seeded.map(|entry| &entry.key.bridge).collect();
+    hints
+        .chain(lags)
+        .chain(seeded.into_iter().filter_map(|name| unused_seeds(site, name)))
+        .collect()
+}
+
+/// The hint for a bridge whose static MACs have addresses, if it does not answer for them.
+pub fn unused_seeds(site: &Topology, bridge: &Name) -> Option<Warning> {
+    let is_off = !site.bridges.get(bridge)?.neighbor_suppression;
+    is_off.then(|| Warning::new(Kind::Bridge, bridge, Problem::SeedsWithoutSuppression))
 }
 
 /// The VIDs that trunks carry.

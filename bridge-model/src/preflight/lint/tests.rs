@@ -174,3 +174,21 @@ fn the_warning_that_a_change_causes_is_not_hidden_by_older_ones() {
     assert!(first.starts_with("accessPorts/z: it is bound to no interface; "), "{first}");
     assert!(first.contains("sluice set accessPorts/z "), "{first}");
 }
+
+#[test]
+fn keys_without_effect_get_one_hint_for_each_lag_and_bridge() {
+    let hinted = |lacp: &str, suppression: bool| {
+        let site = format!(
+            "bridges: [{{name: web, neighborSuppression: {suppression}}}]\n\
+             lags: [{{name: l, members: [], fallback: true, lacp: {lacp}}}]\nstaticMacs:\n\
+             - {{bridge: web, mac: 5254.0000.0001, port: p, addresses: 10.0.0.1}}\n\
+             - {{bridge: web, mac: 5254.0000.0002, port: p, addresses: 10.0.0.2}}"
+        );
+        let hints = hints(&crate::site::parse_objects("test", &site).unwrap());
+        hints.into_iter().map(|hint| hint.problem).collect::<Vec<_>>()
+    };
+
+    let both = [Problem::FallbackWithoutLacp, Problem::SeedsWithoutSuppression];
+    assert_eq!(hinted("static", false), both);
+    assert!(hinted("active", true).is_empty());
+}

@@ -37,6 +37,10 @@ pub enum Problem {
     NativeLeavesTagged(VlanId),
     #[error("`nativeEgress` has no effect without `native`")]
     EgressWithoutNative,
+    #[error("`fallback` has no effect on a static LAG, which uses every link that has carrier")]
+    FallbackWithoutLacp,
+    #[error("ARP and ND suppression is off, so the addresses of its static MACs have no effect")]
+    SeedsWithoutSuppression,
     #[error(
         "its native VLAN {vid} leads to bridges/{bridge}, which has `dot1qTunnel`: where a switch \
          sends that VLAN untagged, the end hosts' own tags take their frames into other VLANs"
@@ -84,6 +88,8 @@ impl Problem {
             Self::NothingAllowed => "allow no VLAN",
             Self::NativeLeavesTagged(_) => "send their native VLAN tagged",
             Self::EgressWithoutNative => "have `nativeEgress` without `native`",
+            Self::FallbackWithoutLacp => "are static and have `fallback`",
+            Self::SeedsWithoutSuppression => "have seeded addresses while suppression is off",
             Self::NativeServiceVlan { .. } => "have a `dot1qTunnel` bridge in their native VLAN",
             Self::VidNotAllowed { .. } => "have a VID that no trunk allows",
             Self::NoSourceAllowed => "may use only static MACs, and have none",
@@ -116,6 +122,13 @@ impl Warning {
         let remedy = match &self.problem {
             Problem::TrunkUnbound => return bind("`lag`, or `host` and `interface`"),
             Problem::PortUnbound => return bind("`host` and `interface`"),
+            Problem::SeedsWithoutSuppression => {
+                return format!(
+                    "turn it on: `sluice set {} neighborSuppression=true`",
+                    self.object
+                );
+            }
+            Problem::FallbackWithoutLacp => "remove `fallback`, or set `lacp: active`",
             Problem::OverLimit(excess) => excess.limit.remedy(),
             Problem::BridgeUnused | Problem::BridgeDeadEnd => {
                 "add an access port or a VLAN link, or remove the bridge"
