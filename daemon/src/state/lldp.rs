@@ -118,6 +118,25 @@ mod tests {
     }
 
     #[test]
+    fn optional_tlvs_are_read_and_malformed_ones_are_skipped() {
+        let mut frame = frame("sw1", 120);
+        frame.truncate(frame.len() - 2);
+        frame.extend([7 << 1, 4, 0, 0x1c, 0, 0x14]);
+        frame.extend([8 << 1, 12, 5, 1, 192, 0, 2, 1, 2, 0, 0, 0, 1, 0]);
+        frame.extend([8 << 1, 4, 17, 2, 0xfd, 0]);
+        frame.extend([127 << 1, 6, 0x00, 0x80, 0xc2, 1, 0, 10]);
+        frame.extend([127 << 1, 6, 0x00, 0x12, 0x0f, 4, 0x24, 0x00]);
+        let mut neighbors = Neighbors::default();
+
+        neighbors.frame(at(0), (PORT, None), &frame).unwrap();
+
+        let said = &neighbors.iter().next().unwrap().neighbor;
+        assert_eq!(said.capability_names().collect::<Vec<_>>(), ["bridge", "router"]);
+        assert_eq!(said.management_addresses, [std::net::IpAddr::from([192, 0, 2, 1])]);
+        assert_eq!((said.native_vid, said.max_frame_len), (Some(10), Some(9216)));
+    }
+
+    #[test]
     fn a_neighbour_that_says_good_bye_is_forgotten_at_once() {
         let mut neighbors = Neighbors::default();
         neighbors.frame(at(0), (PORT, None), &frame("sw1", 120)).unwrap();

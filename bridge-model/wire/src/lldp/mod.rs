@@ -2,6 +2,7 @@
 //!
 //! A message is a list of TLVs: 7 bits type, 9 bits length, value. Type 0 ends it.
 
+use std::net::IpAddr;
 use std::time::Duration;
 
 use super::bytes::u16_at;
@@ -14,6 +15,15 @@ pub use advertisement::{Advertisement, NamedVlan};
 
 /// The `EtherType` of LLDP.
 pub const ETHER_TYPE: u16 = 0x88cc;
+
+/// How many management addresses of a neighbour are kept.
+const ADDRESSES_MAX: usize = 8;
+
+/// The system capabilities, from the lowest bit.
+const CAPABILITIES: [&str; 11] = [
+    "other", "repeater", "bridge", "wlan", "router", "phone", "docsis", "station", "c-vlan",
+    "s-vlan", "tpmr",
+];
 
 /// How a neighbour names itself or its port.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -40,6 +50,14 @@ pub struct Neighbor {
     pub system_name: Option<String>,
     /// The machine's description.
     pub system_description: Option<String>,
+    /// The bits of the capabilities that it has enabled; see [`Neighbor::capability_names`].
+    pub capabilities: u16,
+    /// The first eight of its IP addresses for management.
+    pub management_addresses: Vec<IpAddr>,
+    /// The port VLAN ID: the VLAN of the port's untagged frames.
+    pub native_vid: Option<u16>,
+    /// The longest frame that the port takes, in bytes.
+    pub max_frame_len: Option<u16>,
 }
 
 /// Why a frame is no LLDP message.
@@ -63,7 +81,7 @@ pub enum LldpError {
 }
 
 impl Neighbor {
-    /// Reads an LLDP frame. Unknown and organisation specific TLVs are skipped.
+    /// Reads an LLDP frame. Optional TLVs that are unknown or malformed are skipped.
     pub fn parse(frame: &[u8], header: &Header) -> Result<Self, LldpError> {
         if header.destination != reserved::LLDP || header.type_or_length != ETHER_TYPE {
             return Err(LldpError::NotLldp);
@@ -84,6 +102,10 @@ impl Neighbor {
             port_description: None,
             system_name: None,
             system_description: None,
+            capabilities: 0,
+            management_addresses: Vec::new(),
+            native_vid: None,
+            max_frame_len: None,
         };
         // Some senders leave the end TLV out and rely on the end of the frame.
         while !rest.is_empty() {
@@ -93,10 +115,40 @@ impl Neighbor {
                 4 => neighbor.port_description = Some(printable(value)),
                 5 => neighbor.system_name = Some(printable(value)),
                 6 => neighbor.system_description = Some(printable(value)),
+                7 => neighbor.capabilities = u16_at(value, 2).unwrap_or(0),
+                8 if neighbor.management_addresses.len() < ADDRESSES_MAX => {
+                    neighbor.management_addresses.extend(management_address(value));
+                }
+                127 => neighbor.read_organisation_tlv(value),
                 _ => {}
             }
         }
         Ok(neighbor)
+    }
+
+    /// The capabilities that it has enabled, in words.
+    pub fn capability_names(&self) -> impl Iterator<Item = &'static str> + use<> {
+        let bits = self.capabilities;
+        let all = CAPABILITIES.into_iter().enumerate();
+        all.filter(move |(bit, _)| bits & (1 << *bit) != 0).map(|(_, name)| name)
+    }
+
+    /// `value` begins with the OUI of IEEE 802.1 or 802.3, and a subtype.
+    fn read_organisation_tlv(&mut self, value: &[u8]) {
+        match value {
+            [0x00, 0x80, 0xc2, 1, ..] => self.native_vid = u16_at(value, 4).filter(|vid| *vid != 0),
+            [0x00, 0x12, 0x0f, 4, ..] => self.max_frame_len = u16_at(value, 4),
+            _ => {}
+        }
+    }
+}
+
+/// `value` begins with the length of what follows, the address family (RFC 3232) and the address.
+fn management_address(value: &[u8]) -> Option<IpAddr> {
+    match value {
+        [5, 1, address @ ..] => address.first_chunk::<4>().map(|address| IpAddr::from(*address)),
+        [17, 2, address @ ..] => address.first_chunk::<16>().map(|address| IpAddr::from(*address)),
+        _ => None,
     }
 }
 
