@@ -6,15 +6,17 @@ use std::{env, fs};
 
 use prost::Message;
 
-const FILES: [&str; 17] = [
+const FILES: [&str; 19] = [
     "v1/capture",
     "v1/cluster",
     "v1/config",
+    "v1/counters",
     "v1/credentials",
     "v1/error",
     "v1/events",
     "v1/host",
     "v1/interfaces",
+    "v1/lags",
     "v1/redundancy",
     "v1/resources",
     "v1/state",

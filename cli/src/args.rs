@@ -3,13 +3,16 @@
 mod bundle;
 mod capture;
 mod changes;
+mod clear;
 mod cluster;
 mod counters;
+mod create;
 mod events;
 mod fdb;
 mod host;
 mod hosts;
 mod interface;
+mod links;
 mod objects;
 mod offline;
 mod redundancy;
@@ -30,8 +33,10 @@ use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
 pub(crate) use self::bundle::SupportBundle;
 pub(crate) use self::capture::Capture;
 pub(crate) use self::changes::{Apply, Confirm, Delete, Diff, History, RequestId, Rollback};
+pub(crate) use self::clear::Clear;
 pub(crate) use self::cluster::{Cluster, ClusterCertificate, ClusterJoin, ClusterToken};
 pub(crate) use self::counters::{Drops, Ports, Tunnels};
+pub(crate) use self::create::{Create, Edit};
 pub(crate) use self::events::{Events, Severity};
 pub(crate) use self::fdb::{Fdb, FdbAdd, FdbDel, FdbFlush, FdbHistory, FdbShow};
 pub(crate) use self::host::{Host, HostSetup};
@@ -39,6 +44,7 @@ pub(crate) use self::hosts::Hosts;
 pub(crate) use self::interface::{
     Interface, InterfaceAdd, InterfaceReload, InterfaceRemove, Setting,
 };
+pub(crate) use self::links::{Lags, Lldp};
 pub(crate) use self::objects::{Condition, Describe, Get, Listed, Target, Wait};
 pub(crate) use self::offline::{Check, Explain, Page};
 pub(crate) use self::redundancy::{Drain, Drill, Failover, Undrain};
@@ -128,13 +134,21 @@ pub(crate) enum Command {
     /// Show and flush the addresses of ARP and ND suppression
     #[command(subcommand)]
     Suppression(Suppression),
-    /// Add and remove the interfaces of this host; `sluice get interfaces` lists them
+    /// List, add and remove the interfaces of this host
     #[command(subcommand, alias = "interfaces")]
     Interface(Interface),
     /// Show ports with their counters
     Ports(Ports),
     /// Watch the rates of ports and VLANs, the workers and the drops; `?` lists the keys
     Top(Top),
+    /// Show the LAGs of this host, their links and their LACP partners
+    #[command(aliases = ["lag", "lacp"])]
+    Lags(Lags),
+    /// Show the LLDP neighbours of the trunks
+    Lldp(Lldp),
+    /// Restart counters from zero
+    #[command(subcommand)]
+    Clear(Clear),
     /// Show tunnel peers and the paths to them
     Tunnels(Tunnels),
     /// Show the underlay links and their neighbours
@@ -156,8 +170,12 @@ pub(crate) enum Command {
     Host(Host),
     /// Apply a site document
     Apply(Apply),
+    /// Create objects, or a range of VLANs, in one atomic change
+    Create(Create),
     /// Change single fields of an object, and leave the others as they are
     Set(Set),
+    /// Change an object in your editor
+    Edit(Edit),
     /// Show what `apply` would change; exit code 10 if anything
     Diff(Diff),
     /// Print the site as a document that `apply` accepts

@@ -13,9 +13,11 @@ use proto::limits::HOST_HEADER;
 use proto::v1::gateway_capture_client::GatewayCaptureClient;
 use proto::v1::gateway_cluster_client::GatewayClusterClient;
 use proto::v1::gateway_config_client::GatewayConfigClient;
+use proto::v1::gateway_counters_client::GatewayCountersClient;
 use proto::v1::gateway_credentials_client::GatewayCredentialsClient;
 use proto::v1::gateway_events_client::GatewayEventsClient;
 use proto::v1::gateway_interfaces_client::GatewayInterfacesClient;
+use proto::v1::gateway_lags_client::GatewayLagsClient;
 use proto::v1::gateway_state_client::GatewayStateClient;
 use proto::v1::gateway_suppression_client::GatewaySuppressionClient;
 use proto::v1::gateway_trace_client::GatewayTraceClient;
@@ -195,6 +197,16 @@ impl Client {
     /// The part of the API that adds and removes interfaces.
     pub(crate) fn interfaces(&self) -> GatewayInterfacesClient<Connection> {
         GatewayInterfacesClient::new(self.channel.clone())
+    }
+
+    /// The part of the API that clears counters.
+    pub(crate) fn counters(&self) -> GatewayCountersClient<Connection> {
+        GatewayCountersClient::new(self.channel.clone())
+    }
+
+    /// The part of the API that shows LAGs.
+    pub(crate) fn lags(&self) -> GatewayLagsClient<Connection> {
+        GatewayLagsClient::new(self.channel.clone())
     }
 
     /// The part of the API for ARP and ND suppression.

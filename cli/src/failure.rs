@@ -127,6 +127,24 @@ pub(crate) enum Failure {
         /// What the request was sent with.
         request_id: String,
     },
+    /// Another failure, with what the command knows about it.
+    #[error("{cause}\n  {advice}")]
+    Advised {
+        /// What went wrong.
+        cause: Box<Failure>,
+        /// What to do.
+        advice: String,
+    },
+    /// The user's editor cannot be run, or says that the edit is to be given up.
+    #[error(
+        "the editor `{editor}` failed ({reason}), so nothing was changed\n  $EDITOR names the editor"
+    )]
+    Editor {
+        /// The command.
+        editor: String,
+        /// How it ended.
+        reason: String,
+    },
     /// The daemon refused or failed.
     #[error("{}", refused(.task, .status))]
     Api {
@@ -271,6 +289,11 @@ impl Failure {
         }
     }
 
+    /// The same failure with one more line.
+    pub(crate) fn advise(self, advice: &str) -> Self {
+        Self::Advised { cause: Box::new(self), advice: advice.to_owned() }
+    }
+
     /// The code that the program ends with.
     pub(crate) fn exit(&self) -> Exit {
         match self {
@@ -278,6 +301,7 @@ impl Failure {
             | Self::Encode { .. }
             | Self::Write { .. }
             | Self::HostCheck { .. }
+            | Self::Editor { .. }
             | Self::Incomplete { .. }
             | Self::Runtime(_) => Exit::Error,
             Self::Usage(_) | Self::Endpoint { .. } => Exit::Usage,
@@ -290,6 +314,7 @@ impl Failure {
             | Self::NotProgrammed { .. }
             | Self::NotFlushed => Exit::Timeout,
             Self::Exists { .. } | Self::NameTaken { .. } => Exit::Conflict,
+            Self::Advised { cause, .. } => cause.exit(),
             Self::Unsure { cause, .. } => match cause.exit() {
                 // Where the connection broke, nobody answers.
                 Exit::Error => Exit::Unavailable,

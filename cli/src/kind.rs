@@ -48,11 +48,20 @@ pub(crate) fn is_interface(text: &str) -> bool {
     ["interfaces", "interface", "if"].iter().any(|name| text.eq_ignore_ascii_case(name))
 }
 
+/// Whether `text` names VLANs, each of which is a VLAN link and its bridge.
+pub(crate) fn is_vlan(text: &str) -> bool {
+    ["vlans", "vlan"].iter().any(|name| text.eq_ignore_ascii_case(name))
+}
+
 /// Reads `vlanLinks`, `vlanlink`, `vlan-links`, `VLAN_LINK` or `vl`.
 pub(crate) fn parse(text: &str) -> Result<Kind, String> {
     if is_interface(text) {
         let commands = "`sluice get interfaces` and `sluice interface --help`";
         return Err(format!("an interface is no object of the site; see {commands}"));
+    }
+    if is_vlan(text) {
+        let objects = "name one of them, such as vlanLinks/gw/100 or bridges/web";
+        return Err(format!("a VLAN is a VLAN link and a bridge: {objects}"));
     }
     let plain = |text: &str| text.to_ascii_lowercase().replace(['-', '_'], "");
     let given = plain(text);

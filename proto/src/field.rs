@@ -3,6 +3,7 @@
 use std::net::IpAddr;
 
 use bridge_model::text::Quoted;
+use bridge_model::topology::Selector;
 use bridge_model::types::{IndividualMac, MacAddr, Name, VlanId};
 
 use crate::failure::BadField;
@@ -74,6 +75,14 @@ pub fn vid(path: &str, raw: u32) -> Result<VlanId, BadField> {
 /// The VID `raw`, if there is one.
 pub fn optional_vid(path: &str, raw: Option<u32>) -> Result<Option<VlanId>, BadField> {
     raw.map(|raw| vid(path, raw)).transpose()
+}
+
+/// A label selector; an empty one matches every object.
+pub fn selector(path: &str, text: &str) -> Result<Selector, BadField> {
+    if text.is_empty() {
+        return Ok(Selector::default());
+    }
+    text.parse().map_err(|why| bad(path, &why))
 }
 
 /// The number of entries on a page; more than [`PAGE_LIMIT`] is cut to it.

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::fmt;
 use std::str::FromStr;
 
-use super::Metadata;
+use super::{Metadata, ObjectRef, Topology};
 use crate::text::Quoted;
 
 /// Conditions on the labels of an object, all of which have to hold. The default has none, and matches every object.
@@ -44,6 +44,11 @@ pub enum InvalidSelector {
 impl Selector {
     /// The longest selector, in bytes.
     pub const BYTES_MAX: usize = 4096;
+
+    /// Whether this object of `site` is selected.
+    pub fn selects(&self, site: &Topology, object: &ObjectRef) -> bool {
+        self.matches(site.metadata.get(object).map_or(&BTreeMap::new(), |it| &it.labels))
+    }
 
     /// Whether an object with these labels is selected.
     pub fn matches(&self, labels: &BTreeMap<String, String>) -> bool {

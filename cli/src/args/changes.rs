@@ -3,11 +3,12 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
+use bridge_model::topology::Selector;
 use clap::Args;
 
-use super::objects::{Target, target};
+use super::objects::{Listed, Target, listed, target};
 use super::timeout;
-use crate::kind::resource_name;
+use crate::kind::{self, Kind, resource_name};
 
 /// The id of a request.
 #[derive(Debug, Args)]
@@ -43,25 +44,41 @@ pub(crate) struct Apply {
     pub(crate) confirm: Option<Duration>,
 }
 
-/// What `apply --prune` may do that it otherwise refuses or asks about.
+/// What `apply` may do that it otherwise refuses or asks about.
 #[derive(Debug, Args)]
 pub(crate) struct Consent {
     /// With --prune: let an empty document remove every object
     #[arg(long, requires = "prune")]
     pub(crate) allow_empty: bool,
-    /// Do not ask before --prune removes many objects
+    /// Do not ask before --prune removes many objects, or before a left-out key unbinds a port
     #[arg(short, long)]
     pub(crate) yes: bool,
 }
 
 /// Arguments of `delete`.
 #[derive(Debug, Args)]
+#[command(after_help = "Examples:\n  \
+    sluice delete accessPorts/p1 bridges/web\n  \
+    sluice delete -f tenant.yaml\n  \
+    sluice delete vlanLinks,bridges -l tenant=blue\n  \
+    sluice delete vlans 100-199\n\n\
+    `vlans` removes the VLAN links, and those of their bridges that nothing else refers to.\n\
+    vlanLinks/gw/100-199 removes only the links.")]
 pub(crate) struct Delete {
     /// Resource names such as `vlanLinks/gw/100`, or a kind and names within it: `bridge web db`
-    #[arg(value_name = "KIND/NAME", required = true)]
+    #[arg(value_name = "KIND/NAME", required_unless_present = "file")]
     pub(crate) objects: Vec<String>,
+    /// Remove the objects of a site document; `-` is stdin
+    #[arg(short, long, value_name = "FILE", conflicts_with_all = ["objects", "selector"])]
+    pub(crate) file: Option<PathBuf>,
+    /// Remove the objects with these labels, of the kinds that are named or of `all`
+    #[arg(short = 'l', long, value_name = "SELECTOR")]
+    pub(crate) selector: Option<Selector>,
+    /// Do not ask before a file, a selector or a range removes many objects
+    #[arg(short, long)]
+    pub(crate) yes: bool,
     /// Succeed if an object does not exist
-    #[arg(long)]
+    #[arg(long, alias = "ignore-not-found")]
     pub(crate) allow_missing: bool,
     /// Show the plan; change nothing
     #[arg(long)]
@@ -72,6 +89,29 @@ pub(crate) struct Delete {
 }
 
 impl Delete {
+    /// The kinds that a selector applies to.
+    pub(crate) fn kinds(&self) -> Result<Vec<Kind>, String> {
+        let mut kinds = Vec::new();
+        for word in self.objects.iter().flat_map(|text| text.split(',')) {
+            if word.eq_ignore_ascii_case("all") {
+                kinds.extend_from_slice(Kind::ALL);
+            } else {
+                let wrong = |why| format!("with --selector, name only kinds; {word}: {why}");
+                kinds.push(kind::parse(word).map_err(wrong)?);
+            }
+        }
+        Ok(kinds)
+    }
+
+    /// The lists that follow `vlans`; `None` if other objects are named.
+    pub(crate) fn vlan_lists(&self) -> Option<Vec<&str>> {
+        let (first, rest) = self.objects.split_first()?;
+        matches!(listed(first), Ok(Listed::Vlans(_))).then(|| {
+            let attached = first.split_once('/').map(|(_, list)| list);
+            attached.into_iter().chain(rest.iter().map(String::as_str)).collect()
+        })
+    }
+
     /// The resource names of the objects.
     pub(crate) fn names(&self) -> Result<Vec<String>, String> {
         let Some((first, rest)) = self.objects.split_first() else { return Ok(Vec::new()) };

@@ -12,10 +12,11 @@ use super::{Hosts, RequestId, vid};
 #[derive(Debug, Subcommand)]
 pub(crate) enum Fdb {
     /// List the entries that match every filter
+    #[command(visible_alias = "list", alias = "ls")]
     Show(FdbShow),
     /// Show where a MAC was, when, and why it moved
     History(FdbHistory),
-    /// Add a static entry; it survives a restart
+    /// Add a static entry, or replace it whole; it survives a restart
     Add(FdbAdd),
     /// Remove an entry, static or learned
     Del(FdbDel),

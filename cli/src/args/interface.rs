@@ -7,6 +7,12 @@ use clap::{Args, Subcommand};
 /// Subcommands of `interface`.
 #[derive(Debug, Subcommand)]
 pub(crate) enum Interface {
+    /// List the interfaces of this host, as `sluice get interfaces` does
+    #[command(aliases = ["show", "ls"])]
+    List {
+        /// Only this interface
+        name: Option<String>,
+    },
     /// Add an interface to this host; it survives a restart
     Add(InterfaceAdd),
     /// Remove interfaces that were added

@@ -1,5 +1,6 @@
 //! Arguments of the commands that read objects of the site.
 
+use bridge_model::topology::Selector;
 use clap::Args;
 
 use crate::kind::{self, Kind};
@@ -7,11 +8,20 @@ use crate::kind::{self, Kind};
 /// Arguments of `get`.
 #[derive(Debug, Args)]
 pub(crate) struct Get {
-    /// bridges, trunks, vlanLinks, interfaces, ... in singular or plural, or KIND/NAME
+    /// bridges, trunks, vlans, interfaces, ... in singular or plural, or KIND/NAME
     #[arg(value_parser = listed)]
     pub(crate) kind: Listed,
-    /// Name within the kind, for example `web`, or `gw/100` for a VLAN link
+    /// Name within the kind, for example `web`, or `gw/100` for a VLAN link; of vlans a list such as 10,20-30
     pub(crate) name: Option<String>,
+    /// Only objects with these labels: env=prod, env!=prod, env, '!env', 'env in (a,b)'; commas mean "and"
+    #[arg(short = 'l', long, value_name = "SELECTOR")]
+    pub(crate) selector: Option<Selector>,
+    /// After the listing, print each change until interrupted
+    #[arg(short, long)]
+    pub(crate) watch: bool,
+    /// Print the objects as a site document, without status and defaults
+    #[arg(long, conflicts_with = "watch")]
+    pub(crate) export: bool,
 }
 
 /// Arguments of `describe`.
@@ -33,13 +43,15 @@ pub(crate) struct Target {
     pub(crate) name: Option<String>,
 }
 
-/// What `get` can show.
+/// What `get` can show and `create` can make.
 #[derive(Clone, Debug)]
 pub(crate) enum Listed {
     /// Objects of the site.
     Objects(Target),
     /// The interfaces of this host, with the name that followed the `/`.
     Interfaces(Option<String>),
+    /// VLAN links together with their bridges, with the list that followed the `/`.
+    Vlans(Option<String>),
 }
 
 /// Arguments of `wait`.
@@ -69,10 +81,13 @@ pub(super) fn target(text: &str) -> Result<Target, String> {
     Ok(Target { kind: kind::parse(kind)?, name })
 }
 
-fn listed(text: &str) -> Result<Listed, String> {
+pub(super) fn listed(text: &str) -> Result<Listed, String> {
     let (kind, name) = text.split_once('/').map_or((text, None), |(kind, name)| (kind, Some(name)));
     if kind::is_interface(kind) {
         return Ok(Listed::Interfaces(name.map(str::to_owned)));
+    }
+    if kind::is_vlan(kind) {
+        return Ok(Listed::Vlans(name.map(str::to_owned)));
     }
     target(text).map(Listed::Objects)
 }

@@ -11,6 +11,7 @@ use super::Hosts;
 #[derive(Debug, Subcommand)]
 pub(crate) enum Suppression {
     /// List the entries that match every filter
+    #[command(visible_alias = "list", alias = "ls")]
     Show(SuppressionShow),
     /// Flush learned entries; those seeded with `sluice fdb add --address` stay
     Flush(SuppressionFlush),

@@ -1,5 +1,6 @@
 //! `sluice apply`, `diff` and `export`: the site as a document.
 
+mod omissions;
 mod prune;
 
 use std::fmt::Write as _;
@@ -13,13 +14,14 @@ use proto::v1::difference::Kind;
 use proto::v1::{ApplyRequest, ApplyResponse, Difference, ErrorReason, ExportRequest};
 
 use super::check::shown;
+use super::confirm::{confirm, is_attended};
 use super::history::deadline_text;
 use super::{Document, request};
 use crate::args::{Apply, Diff};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Colour, Format, Output, Report, Tone, span};
+use crate::output::{Colour, Format, Output, Report, Tone, span, tell};
 
 /// Makes the site what the document says: shows the plan, then carries out exactly that plan.
 pub(super) async fn apply<W: Write>(
@@ -27,7 +29,7 @@ pub(super) async fn apply<W: Write>(
     given: &Apply,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let document = Document::read(&given.file)?;
+    let document = Document::read_site(&given.file)?;
     let request = ApplyRequest {
         document: document.text.clone(),
         source_name: document.name.clone(),
@@ -39,14 +41,24 @@ pub(super) async fn apply<W: Write>(
         allow_empty: given.consent.allow_empty,
     };
     let plan = call(client, &document, "apply", request.clone()).await?;
+    let omissions = if given.prune { None } else { omissions::find(&plan, &document.text) };
     if given.dry_run {
         let text =
             format!("{}nothing was changed (--dry-run)\n", plan_text(&plan, &document, out.colour));
         out.report(&Report { value: &plan, names: objects(&plan), text })?;
+        if let Some(omissions) = omissions {
+            tell(&omissions.warning);
+        }
         return Ok(Exit::Ok);
     }
     if out.format.is_text() {
         out.raw(&plan_text(&plan, &document, out.colour))?;
+    }
+    if let Some(omissions) = omissions {
+        tell(&omissions.warning);
+        if omissions.unbinds && !given.consent.yes && is_attended() {
+            confirm("This unbinds a port. Apply it?")?;
+        }
     }
     if given.prune && !given.consent.yes {
         prune::ask_if_much(&plan, &document)?;
@@ -81,7 +93,7 @@ pub(super) async fn diff<W: Write>(
     given: &Diff,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let document = Document::read(&given.file)?;
+    let document = Document::read_site(&given.file)?;
     let request = ApplyRequest {
         document: document.text.clone(),
         source_name: document.name.clone(),
@@ -96,6 +108,11 @@ pub(super) async fn diff<W: Write>(
     let plan = call(client, &document, "compare", request).await?;
     let text = plan_text(&plan, &document, out.colour);
     out.report(&Report { value: &plan, names: objects(&plan), text })?;
+    if !given.prune
+        && let Some(omissions) = omissions::find(&plan, &document.text)
+    {
+        tell(&omissions.warning);
+    }
     // The daemon refuses a document that is cut off here too, and an empty one only if the site is not.
     let empty = Truncation::of(&document.text).filter(Truncation::is_empty);
     if let Some(found) = empty.filter(|_| given.prune && !plan.differences.is_empty()) {
@@ -131,7 +148,7 @@ pub(super) async fn export<W: Write>(
 }
 
 /// The daemon bounds the size of an export. The library's own budget ends at 250,000 values.
-fn as_json(export: &str) -> Result<serde_json::Value, Failure> {
+pub(super) fn as_json(export: &str) -> Result<serde_json::Value, Failure> {
     serde_saphyr::from_str_with_options(export, serde_saphyr::options! { budget: None })
         .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })
 }

@@ -68,7 +68,7 @@ fn check_file<W: Write>(
 ) -> Result<Exit, Failure> {
     let is_whole = base.is_none();
     let base = base.map_or_else(|| Ok(Topology::default()), read_base)?;
-    let document = Document::read(file)?;
+    let document = Document::read_site(file)?;
     // A part of a site removes nothing, wherever it was cut. Mistakes say more than a mere suspicion.
     let truncation = Truncation::of(&document.text).filter(|found| match found {
         Truncation::NoLastValue { .. } => is_whole && site::parse("", &document.text).is_ok(),
@@ -146,7 +146,7 @@ fn over_limit(excess: &Excess) -> Mistake {
 }
 
 fn read_base(path: &Path) -> Result<Topology, Failure> {
-    let base = Document::read(path)?;
+    let base = Document::read_site(path)?;
     site::parse(&base.name, &base.text).map_err(|errors| Failure::Site(shown(&errors)))
 }
 

@@ -16,7 +16,7 @@ use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::kind::Kind;
-use crate::output::{Colour, Output, Report, grouped, indented, word};
+use crate::output::{Colour, Output, Report, grouped, indented, moment, word};
 
 /// Kinds whose objects refer to others, and the fields that do.
 const REFERENCES: [(Kind, &[(&str, Kind)]); 7] = [
@@ -146,6 +146,9 @@ fn text(description: &Description, colour: Colour) -> Result<String, Failure> {
         lines.push(("Received".to_owned(), frames(counters.rx_packets)));
         lines.push(("Sent".to_owned(), frames(counters.tx_packets)));
         lines.push(("Dropped".to_owned(), frames(port.dropped_packets)));
+        if let Some(time) = &port.clear_time {
+            lines.push(("Counters cleared".to_owned(), format!("{} UTC", moment(time))));
+        }
         lines.push(("Stations".to_owned(), grouped(port.mac_entries)));
     }
     let width = lines.iter().map(|(label, _)| label.chars().count()).max().unwrap_or(0) + 1;

@@ -4,16 +4,18 @@ use std::fmt::Write as _;
 use std::io::Write;
 
 use proto::v1::{
-    Accounting, AccountingLine, Drop, GetAccountingRequest, ListDropsRequest, UnknownVlan,
+    Accounting, AccountingLine, Drop, GetAccountingRequest, ListDropsRequest, ListDropsResponse,
+    UnknownVlan,
 };
 use serde::Serialize;
 
+use super::clear;
 use super::hosts::{self, Body, View};
 use crate::args::Drops;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Colour, Format, Output, Table, Tone, grouped, rate};
+use crate::output::{Colour, Format, Output, Table, Tone, grouped, moment, rate};
 
 /// The most unknown VLANs of one trunk that `-o table` lists.
 const VLANS_SHOWN: usize = 20;
@@ -23,6 +25,8 @@ const VLANS_SHOWN: usize = 20;
 #[serde(rename_all = "camelCase")]
 struct Answer {
     drops: Vec<Drop>,
+    #[serde(skip_serializing_if = "Option::is_none")]
+    clear_time: Option<pbjson_types::Timestamp>,
     accounting: Accounting,
 }
 
@@ -48,9 +52,9 @@ pub(super) async fn run<W: Write>(
         with_zero: given.all,
     };
     let read = async |host: &Client| {
-        let drops =
-            host.call("read the drops", host.state().list_drops(request.clone())).await?.drops;
-        let value = Answer { drops, accounting: read_accounting(host).await? };
+        let ListDropsResponse { drops, clear_time } =
+            host.call("read the drops", host.state().list_drops(request.clone())).await?;
+        let value = Answer { drops, clear_time, accounting: read_accounting(host).await? };
         let mut names: Vec<String> = value.drops.iter().map(|drop| drop.reason.clone()).collect();
         names.dedup();
         let body = Body::Text(text(&value, wide, colour));
@@ -82,6 +86,14 @@ fn text(answer: &Answer, wide: bool, colour: Colour) -> String {
         }
     }
     text.push('\n');
+    if let Some(time) = &answer.clear_time {
+        let counted = answer.drops.iter().filter(|drop| drop.frames > 0);
+        let mut notes = clear::notes(counted.map(|drop| (&drop.port, drop.clear_time)));
+        if notes.is_empty() {
+            notes.push(format!("counters of ports without drops cleared at {} UTC", moment(time)));
+        }
+        _ = writeln!(text, "{}\nthe accounting counts from the start:", notes.join("\n"));
+    }
     text.push_str(&identity(answer.accounting.total.unwrap_or_default(), colour));
     text.push('\n');
     text

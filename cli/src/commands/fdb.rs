@@ -1,5 +1,6 @@
 //! `sluice fdb`: the MAC tables.
 
+use std::fmt::Write as _;
 use std::io::Write;
 
 use bridge_model::types::VlanId;
@@ -16,7 +17,7 @@ use crate::args::{Fdb, FdbAdd, FdbDel, FdbFlush, FdbShow};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Format, Output, Progress, Report, Table, grouped, span};
+use crate::output::{Format, Output, Progress, Report, Table, grouped, span, yes};
 
 /// Shows or changes the MAC tables.
 pub(super) async fn run<W: Write>(
@@ -151,14 +152,53 @@ async fn add<W: Write>(
         ));
         return Err(Failure::Api { task, status });
     }
-    let verb = if given.dry_run { "would add" } else { "added" };
-    let vid = entry.vid.map_or_else(String::new, |vid| format!(" vlan {vid}"));
-    let text = format!(
-        "{verb} {} in bridge {} behind {}{vid}   revision {}\n",
-        entry.mac, entry.bridge, entry.port, added.revision
+    let verb = match (&added.previous, given.dry_run) {
+        (None, false) => "added",
+        (None, true) => "would add",
+        (Some(previous), _) if *previous == entry => "unchanged:",
+        (Some(_), false) => "changed",
+        (Some(_), true) => "would change",
+    };
+    let (place, revision) = (place(&entry), added.revision);
+    let mut text = format!(
+        "{verb} {} in bridge {} behind {place}   revision {revision}\n",
+        entry.mac, entry.bridge
     );
+    let replaced = added.previous.iter().flat_map(|previous| replaced(previous, &entry));
+    for note in replaced.chain(added.notes.iter().cloned()) {
+        _ = writeln!(text, "  note: {note}");
+    }
     out.report(&Report { value: &added, names: vec![entry.mac], text })?;
     Ok(Exit::Ok)
+}
+
+fn place(entry: &StaticMac) -> String {
+    let vid = entry.vid.map_or_else(String::new, |vid| format!(" vlan {vid}"));
+    format!("{}{vid}", entry.port)
+}
+
+/// What `previous` had that the entry in its place has not.
+fn replaced(previous: &StaticMac, entry: &StaticMac) -> Vec<String> {
+    let mut notes = Vec::new();
+    if place(previous) != place(entry) {
+        notes.push(format!("it was behind {}", place(previous)));
+    }
+    let lost = previous.addresses.iter().filter(|address| !entry.addresses.contains(address));
+    let lost: Vec<&str> = lost.map(String::as_str).collect();
+    let mut options = Vec::new();
+    if !lost.is_empty() {
+        options.push(format!("--address {}", lost.join(",")));
+    }
+    if let Some(router) = previous.router.filter(|_| entry.router.is_none()) {
+        options.push(format!("--router {}", yes(router)));
+    }
+    if !options.is_empty() {
+        let options = options.join(" ");
+        notes.push(format!(
+            "the entry is replaced whole and loses seeds; to keep them, add {options}"
+        ));
+    }
+    notes
 }
 
 async fn delete<W: Write>(

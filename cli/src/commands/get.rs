@@ -1,15 +1,23 @@
 //! `sluice get`: the objects of a site.
 
+mod vlans;
+mod watch;
+
 use std::io::Write;
 
 use bridge_model::replicated::Object;
+use bridge_model::site;
+use bridge_model::topology::{Failover, ObjectRef, Selector, Topology};
 use proto::v1::condition::Severity;
 use proto::v1::resource::Spec;
 use proto::v1::{
-    AdminState, BfdTimers, GetResourceRequest, Host, ListResourcesRequest, ListResourcesResponse,
-    MacLimit, Resource, ResourceStatus, Trunk, TunnelZone, host, mac_limit, tunnel_zone,
+    AdminState, BfdTimers, ExportRequest, GetResourceRequest, Host, ListResourcesRequest,
+    ListResourcesResponse, MacLimit, Resource, ResourceStatus, Trunk, TunnelZone, host, mac_limit,
+    tunnel_zone,
 };
 
+use super::apply::as_json;
+use super::check::shown;
 use super::interface;
 use crate::args::{Get, Listed, Target};
 use crate::client::Client;
@@ -18,30 +26,95 @@ use crate::failure::Failure;
 use crate::kind::{self, Kind};
 use crate::output::{Format, Output, Progress, Report, Table, exact_span, vid_ranges, word, yes};
 
-/// Shows one object, or all of a kind.
+/// Shows one object, or those of a kind.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: Get,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let target = match given.kind {
-        Listed::Objects(target) => target,
+    let (kind, name) = match given.kind.clone() {
+        Listed::Objects(target) => (target.kind, single(target, given.name.clone())?),
+        Listed::Interfaces(_) if given.watch || given.export || given.selector.is_some() => {
+            let why = "interfaces are no objects of the site: --selector, --watch and --export do not apply";
+            return Err(Failure::Usage(why.to_owned()));
+        }
         Listed::Interfaces(name) => {
             return interface::get(client, one_name(name, given.name)?, out).await;
         }
+        Listed::Vlans(list) => match one_name(list, given.name.clone())? {
+            list if !given.watch => return vlans::run(client, list.as_deref(), &given, out).await,
+            None => (Kind::VlanLink, None),
+            Some(_) => {
+                let why = "--watch takes no VLAN list: watch all vlans, or one link such as vlanLinks/gw/100";
+                return Err(Failure::Usage(why.to_owned()));
+            }
+        },
     };
-    let kind = target.kind;
-    if let Some(name) = single(target, given.name)? {
-        let resource = fetch(client, kind, &name).await?;
-        let text = table(kind, std::slice::from_ref(&resource), out.format).text();
-        out.report(&Report { value: &resource, names: vec![resource.name.clone()], text })?;
-    } else {
-        let list = list(client, kind).await?;
-        let names = list.resources.iter().map(|resource| resource.name.clone()).collect();
-        let text = table(kind, &list.resources, out.format).text();
-        out.report(&Report { value: &list, names, text })?;
+    if name.is_some() && given.selector.is_some() {
+        return Err(Failure::Usage("give a name or --selector, not both".to_owned()));
+    }
+    let selector = given.selector.unwrap_or_default();
+    if given.watch {
+        // The API's own spelling, which differs for a MAC.
+        let name = name.map(|name| kind::resource_name(kind, &name));
+        let name = name
+            .map(|name| proto::resource::object("name", &name).map_or(name, |it| it.to_string()));
+        return watch::run(client, kind, watch::Tracker::new(name, selector), out).await;
+    }
+    let list = match &name {
+        Some(name) => {
+            let resources = vec![fetch(client, kind, name).await?];
+            ListResourcesResponse { resources, ..Default::default() }
+        }
+        None => select(client, kind, &selector).await?,
+    };
+    if given.export {
+        return export(list.resources.iter().map(model).collect::<Result<Vec<_>, _>>()?, out);
+    }
+    let names = list.resources.iter().map(|resource| resource.name.clone()).collect();
+    let text = table(kind, &list.resources, out.format).text();
+    match list.resources.first().filter(|_| name.is_some()) {
+        Some(value) => out.report(&Report { value, names, text })?,
+        None => out.report(&Report { value: &list, names, text })?,
     }
     Ok(Exit::Ok)
+}
+
+/// Prints objects as a site document.
+fn export<W: Write>(
+    objects: impl IntoIterator<Item = Object>,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let mut site = Topology::default();
+    for object in objects {
+        site.put(object);
+    }
+    let text = site::to_yaml(&site);
+    if matches!(out.format, Format::Json | Format::Name) {
+        let names = site.objects().map(|object| object.to_string()).collect();
+        out.report(&Report { value: &as_json(&text)?, names, text })?;
+    } else {
+        out.raw(&text)?;
+    }
+    Ok(Exit::Ok)
+}
+
+/// All objects at one revision.
+#[derive(Debug)]
+pub(super) struct Site {
+    pub(super) topology: Topology,
+    pub(super) revision: u64,
+}
+
+/// Reads the whole site.
+pub(super) async fn whole_site(client: &Client) -> Result<Site, Failure> {
+    let mut config = client.config();
+    let answer = client.call("read the site", config.export(ExportRequest {})).await?;
+    let topology = site::parse_objects("the site", &answer.document).map_err(|errors| {
+        Failure::Site(shown(&errors))
+            .advise("if sluiced is newer, use the `sluice` of that release")
+    })?;
+    Ok(Site { topology, revision: answer.revision })
 }
 
 /// The name that `KIND/NAME` or `KIND NAME` gives.
@@ -66,6 +139,21 @@ pub(super) async fn fetch(client: &Client, kind: Kind, name: &str) -> Result<Res
     client.call(&task, config.get_resource(GetResourceRequest { name })).await
 }
 
+/// Reads an object that is to be changed. The fail-over setting is no resource while it has its defaults.
+pub(super) async fn fetch_or_default(
+    client: &Client,
+    kind: Kind,
+    name: &str,
+) -> Result<Resource, Failure> {
+    let is_failover = ObjectRef::new(kind, name) == Failover::reference();
+    match fetch(client, kind, name).await {
+        Err(failure) if is_failover && failure.exit() == Exit::NotFound => {
+            Ok((&Object::Failover(Failover::DEFAULT)).into())
+        }
+        fetched => fetched,
+    }
+}
+
 /// A resource as the model has it, whose fields are those of the site file.
 pub(super) fn model(resource: &Resource) -> Result<Object, Failure> {
     proto::resource::read("resource", resource).map_err(|bad| {
@@ -77,8 +165,17 @@ pub(super) fn model(resource: &Resource) -> Result<Object, Failure> {
     })
 }
 
-/// Reads all objects of a kind, page by page.
+/// Reads all objects of a kind.
 pub(super) async fn list(client: &Client, kind: Kind) -> Result<ListResourcesResponse, Failure> {
+    select(client, kind, &Selector::default()).await
+}
+
+/// Reads the objects of a kind that `selector` matches, page by page.
+pub(super) async fn select(
+    client: &Client,
+    kind: Kind,
+    selector: &Selector,
+) -> Result<ListResourcesResponse, Failure> {
     let task = format!("list {}", kind.collection());
     let progress = Progress::start(&task);
     let mut config = client.config();
@@ -88,9 +185,11 @@ pub(super) async fn list(client: &Client, kind: Kind) -> Result<ListResourcesRes
             kind: kind::resource_kind(kind).into(),
             page_size: 0,
             page_token: std::mem::take(&mut all.next_page_token),
+            label_selector: selector.to_string(),
         };
         let page = client.call(&task, config.list_resources(request)).await?;
-        all.resources.extend(page.resources);
+        // Release 0.1.0 ignores the selector.
+        all.resources.extend(page.resources.into_iter().filter(|it| selector.matches(&it.labels)));
         progress.say(&format!("{task}: {} so far", all.resources.len()));
         all.revision = page.revision;
         all.next_page_token = page.next_page_token;
@@ -153,12 +252,16 @@ fn table(kind: Kind, resources: &[Resource], format: Format) -> Table {
             Severity::Warning | Severity::Error => format!("{}: {}", worst.reason, worst.message),
         }));
         if format == Format::Wide {
-            let labels = resource.labels.iter().map(|(key, value)| format!("{key}={value}"));
-            cells.extend([resource.description.clone(), labels.collect::<Vec<_>>().join(",")]);
+            cells.extend(metadata_cells(resource));
         }
         table.row(cells);
     }
     table
+}
+
+fn metadata_cells(resource: &Resource) -> [String; 2] {
+    let labels = resource.labels.iter().map(|(key, value)| format!("{key}={value}"));
+    [resource.description.clone(), labels.collect::<Vec<_>>().join(",")]
 }
 
 /// Whether this host runs the object, unless another one refuses the revision that has it.

@@ -1,19 +1,17 @@
-//! `sluice history`, `rollback`, `confirm` and `delete`: what was changed, and taking it back.
+//! `sluice history`, `rollback` and `confirm`: what was changed, and taking it back.
 
 use std::fmt::Write as _;
 use std::io::Write;
 
 use pbjson_types::Timestamp;
-use proto::v1::batch_change_request::{Step, step};
 use proto::v1::revision_record::Cause;
 use proto::v1::{
-    BatchChangeRequest, ChangeResponse, ConfirmRequest, DeleteResourceRequest,
-    ListRevisionsRequest, RevisionRecord, RollbackRequest,
+    ChangeResponse, ConfirmRequest, ListRevisionsRequest, RevisionRecord, RollbackRequest,
 };
 
 use super::apply::{differences_text, silent_text};
 use super::request;
-use crate::args::{Confirm, Delete, History, Rollback};
+use crate::args::{Confirm, History, Rollback};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -104,34 +102,6 @@ pub(super) async fn rollback<W: Write>(
     let mut config = client.config();
     let answer =
         client.call("roll back", config.rollback(request::with_long_answer(request))).await;
-    let answer = answer.map_err(|failure| failure.with_request(id))?;
-    finish(&answer, given.dry_run, out)
-}
-
-/// Removes objects, all or none.
-pub(super) async fn delete<W: Write>(
-    client: &Client,
-    given: &Delete,
-    out: &mut Output<W>,
-) -> Result<Exit, Failure> {
-    let names = given.names().map_err(Failure::Usage)?;
-    let step = |name| {
-        let allow_missing = given.allow_missing;
-        let request =
-            DeleteResourceRequest { name, allow_missing, ..DeleteResourceRequest::default() };
-        Step { step: Some(step::Step::Delete(request)) }
-    };
-    let steps = names.into_iter().map(step).collect();
-    let id = request::id(&given.request, given.dry_run)?;
-    let request = BatchChangeRequest {
-        steps,
-        request_id: id.clone(),
-        validate_only: given.dry_run,
-        expected_revision: 0,
-    };
-    let mut config = client.config();
-    let answer =
-        client.call("delete", config.batch_change(request::with_long_answer(request))).await;
     let answer = answer.map_err(|failure| failure.with_request(id))?;
     finish(&answer, given.dry_run, out)
 }

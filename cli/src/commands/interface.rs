@@ -18,13 +18,14 @@ use crate::exit::Exit;
 use crate::failure::Failure;
 use crate::output::{Format, Output, Report, Table};
 
-/// Adds, removes or reloads interfaces.
+/// Lists, adds, removes or reloads interfaces.
 pub(super) async fn run<W: Write>(
     client: &Client,
     given: Interface,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     match given {
+        Interface::List { name } => return get(client, name, out).await,
         Interface::Add(given) => add(client, given, out).await?,
         Interface::Remove(given) => remove(client, given, out).await?,
         Interface::Reload(given) => reload(client, given, out).await?,

@@ -1,14 +1,21 @@
 //! One module per command, or per family of commands.
 
 mod apply;
+mod assignment;
+mod batch;
 mod bundle;
 mod capture;
 mod check;
+mod clear;
 mod cluster;
 mod confirm;
+mod create;
+mod delete;
 mod describe;
+mod document;
 mod drill;
 mod drops;
+mod edit;
 mod events;
 mod explain;
 mod fdb;
@@ -19,6 +26,8 @@ mod host;
 mod host_setup;
 mod hosts;
 mod interface;
+mod lags;
+mod lldp;
 mod offline;
 mod ports;
 mod redundancy;
@@ -31,6 +40,7 @@ mod trace;
 mod tunnels;
 mod underlay;
 mod version;
+mod vlan_range;
 mod wait;
 
 use std::io::{self, Read, Write};
@@ -94,10 +104,15 @@ async fn talk<W: Write>(
         Command::Capture(given) => capture::run(&client, &given, out).await,
         Command::Apply(given) => apply::apply(&client, &given, out).await,
         Command::Set(given) => set::run(&client, &given, out).await,
+        Command::Create(given) => create::run(&client, &given, out).await,
+        Command::Edit(given) => edit::run(&client, &given, out).await,
+        Command::Lags(given) => lags::run(&client, given, out).await,
+        Command::Lldp(given) => lldp::run(&client, given, out).await,
+        Command::Clear(given) => clear::run(&client, given, out).await,
         Command::Diff(given) => apply::diff(&client, &given, out).await,
         Command::Export => apply::export(&client, out).await,
         Command::Wait(given) => wait::run(&client, given, out).await,
-        Command::Delete(given) => history::delete(&client, &given, out).await,
+        Command::Delete(given) => delete::run(&client, &given, out).await,
         Command::History(given) => history::history(&client, &given, out).await,
         Command::Rollback(given) => history::rollback(&client, &given, out).await,
         Command::Confirm(given) => history::confirm(&client, &given, out).await,

@@ -9,6 +9,7 @@ use proto::v1::{
     ListNeighborsResponse, ListPortsRequest, ListPortsResponse, Neighbor, Port,
 };
 
+use super::clear;
 use super::hosts::{self, Body, View};
 use crate::args::{Hosts, Ports};
 use crate::client::Client;
@@ -42,7 +43,8 @@ async fn read_interfaces(
     let request = ListInterfacesRequest { with_driver_counters: !format.is_text() };
     let value = client.call("list the interfaces", client.state().list_interfaces(request)).await?;
     let names = value.interfaces.iter().map(|interface| interface.name.clone()).collect();
-    let body = Body::Table(interfaces(&value.interfaces, format == Format::Wide));
+    let cleared = clear::notes(value.interfaces.iter().map(|it| (&it.name, it.clear_time)));
+    let body = Body::Table(interfaces(&value.interfaces, format == Format::Wide).noting(cleared));
     Ok(View { value, names, body, exit: Exit::Ok })
 }
 
@@ -82,7 +84,8 @@ async fn read_ports(
     let names = value.ports.iter().map(|port| port.name.clone()).collect();
     let table =
         if given.vlans { vlans(&value.ports) } else { ports(&value.ports, format == Format::Wide) };
-    let body = Body::Table(table.marking(&["link-down", "waiting"]));
+    let cleared = clear::notes(value.ports.iter().map(|port| (&port.name, port.clear_time)));
+    let body = Body::Table(table.marking(&["link-down", "waiting"]).noting(cleared));
     Ok(View { value, names, body, exit: Exit::Ok })
 }
 

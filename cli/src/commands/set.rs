@@ -1,25 +1,24 @@
 //! `sluice set`: changes single fields of an object and leaves the others as they are.
 //!
-//! The values go through the reader of the site file, so they are spelt and checked as there. The
-//! request carries an update mask, so what somebody else changes in another field meanwhile stays.
+//! The request carries an update mask, so what somebody else changes in another field meanwhile stays.
 
-use std::collections::BTreeMap;
 use std::io::Write;
 
 use bridge_model::lacp::Mode;
 use bridge_model::replicated::Object;
-use bridge_model::site;
-use bridge_model::text::Quoted;
-use bridge_model::topology::{Failover, Kind, ObjectRef, Topology};
-use proto::v1::UpdateResourceRequest;
-use serde_json::{Map, Value};
+use bridge_model::site::{self, SiteError};
+use bridge_model::text::{AllowedVlans, Quoted};
+use bridge_model::topology::{Failover, Kind, Topology};
+use proto::v1::{Resource, UpdateResourceRequest};
+use serde_json::Value;
 
+use super::assignment::{self, Assignment};
 use super::{get, history, request};
 use crate::args::Set;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, escaped_json};
+use crate::output::Output;
 
 /// Changes the fields.
 pub(super) async fn run<W: Write>(
@@ -27,153 +26,133 @@ pub(super) async fn run<W: Write>(
     given: &Set,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let mut arguments = given.assignments.iter().peekable();
-    let name = given.object.name.as_ref().or_else(|| arguments.next_if(|a| !a.contains('=')));
-    let assignments =
-        arguments.map(|text| Assignment::parse(text)).collect::<Result<Vec<_>, _>>()?;
-    let Some(name) = name.filter(|_| !assignments.is_empty()) else {
-        let kind = given.object.kind.collection();
+    let kind = given.object.kind;
+    let (name, texts) = assignment::split_name(given.object.name.as_deref(), &given.assignments);
+    let Some(name) = name.filter(|_| !texts.is_empty()) else {
+        let kind = kind.collection();
         return Err(Failure::Usage(format!("expected: sluice set {kind}/NAME KEY=VALUE...")));
     };
-    // The fail-over setting is no resource while it has its defaults.
-    let is_failover = ObjectRef::new(given.object.kind, name) == Failover::reference();
-    let current = match get::fetch(client, given.object.kind, name).await {
-        Err(failure) if is_failover && failure.exit() == Exit::NotFound => {
-            Object::Failover(Failover::DEFAULT)
-        }
-        fetched => get::model(&fetched?)?,
-    };
+    let assignments: Vec<_> =
+        texts.iter().map(|text| Assignment::parse(text)).collect::<Result<_, _>>()?;
+    let read = get::fetch_or_default(client, kind, name).await?;
+    let current = get::model(&read)?;
+    // A list that is made from the present one must not overwrite a newer one.
+    let etag = if assignments.iter().any(is_relative) { read.etag } else { String::new() };
+    let assignments = absolute(&current, assignments)?;
     let changed = assign(&current, &assignments)?;
     let id = request::id(&given.request, given.dry_run)?;
     let paths = update_mask(&assignments, &current, &changed);
     let request = UpdateResourceRequest {
-        resource: Some((&changed).into()),
+        resource: Some(Resource { etag, ..(&changed).into() }),
         update_mask: Some(pbjson_types::FieldMask { paths }),
-        allow_missing: is_failover,
+        allow_missing: current.reference() == Failover::reference(),
         request_id: id.clone(),
         validate_only: given.dry_run,
     };
     let mut config = client.config();
     let task = format!("change {}", current.reference());
     let answer = client.call(&task, config.update_resource(request)).await;
-    history::finish(&answer.map_err(|failure| failure.with_request(id))?, given.dry_run, out)
+    let answer = answer.map_err(|failure| explain_none(failure.with_request(id), &assignments))?;
+    history::finish(&answer, given.dry_run, out)
 }
 
 /// The fields of the API that the assignments change. Release 0.1.0 refuses a mask with `noLacp`, so
 /// that is named only for a LAG that is or becomes static.
 fn update_mask(assignments: &[Assignment], current: &Object, changed: &Object) -> Vec<String> {
-    let is_static =
-        |object: &Object| matches!(object, Object::Lag(lag) if lag.lacp.mode == Mode::Static);
+    let is_static = |object: &Object| matches!(object.bare(), Object::Lag(lag) if lag.lacp.mode == Mode::Static);
     let paths = assignments.iter().flat_map(|it| it.mask_paths(current.reference().kind));
     paths.filter(|path| path != "noLacp" || is_static(current) || is_static(changed)).collect()
 }
 
-/// One `KEY=VALUE`.
-#[derive(Debug)]
-struct Assignment {
-    /// The key and those within it: `stormControl`, `broadcast`.
-    path: Vec<String>,
-    /// `None` restores the default.
-    value: Option<Value>,
+/// Whether it is `allowed+=LIST` or `allowed-=LIST`.
+fn is_relative(assignment: &Assignment) -> bool {
+    matches!(assignment.key(), "allowed+" | "allowed-")
 }
 
-impl Assignment {
-    fn parse(text: &str) -> Result<Self, Failure> {
-        let usage = |why: &str| Failure::Usage(format!("{}: {why}", Quoted(text)));
-        let (key, value) = text.split_once('=').ok_or_else(|| usage("expected KEY=VALUE"))?;
-        let label = key.strip_prefix("labels.");
-        let path: Vec<&str> = label.map_or_else(|| key.split('.').collect(), |l| vec!["labels", l]);
-        // Deeper than any key of the site file.
-        if path.len() > 8 || path.contains(&"") {
-            return Err(usage("expected a key such as `admin` or `stormControl.broadcast`"));
+/// The assignments with `allowed+=` and `allowed-=` replaced by the lists that they lead to.
+fn absolute(current: &Object, assignments: Vec<Assignment>) -> Result<Vec<Assignment>, Failure> {
+    let mut done = Vec::new();
+    for assignment in assignments {
+        if !is_relative(&assignment) {
+            done.push(assignment);
+            continue;
         }
-        let is_free_text = label.is_some() || key == "description";
-        let value = if value.is_empty() {
-            None
-        } else if value.starts_with(['[', '{']) && !is_free_text {
-            let why = "expected a list or mapping as in the site file: [a, b] or {key: value}";
-            Some(collection(key, value).ok_or_else(|| usage(why))?)
+        let refuse = |why: &str| {
+            Failure::Site(format!("{}: {}=: {why}", current.reference(), assignment.key()))
+        };
+        let vids = match assignment.text().unwrap_or_default().parse::<AllowedVlans>() {
+            Ok(AllowedVlans::Only(vids)) => vids,
+            Ok(AllowedVlans::Linked) => return Err(refuse("expected VIDs such as 10,20-30")),
+            Err(why) => return Err(refuse(&why.to_string())),
+        };
+        let earlier: Vec<_> = done.iter().filter(|it| it.key() == "allowed").cloned().collect();
+        let so_far = assign(current, &earlier)?;
+        let Object::Trunk(trunk) = so_far.bare() else {
+            return Err(refuse("only a trunk has this key"));
+        };
+        let mut allowed = trunk.allowed.clone().ok_or_else(|| {
+            refuse("the trunk has no list, and allows every linked VLAN; set one with allowed=LIST")
+        })?;
+        if assignment.key() == "allowed+" {
+            allowed.add(&vids);
         } else {
-            Some(Value::from(value))
-        };
-        Ok(Self { path: path.into_iter().map(str::to_owned).collect(), value })
-    }
-
-    /// The fields of the API that hold the key.
-    fn mask_paths(&self, kind: Kind) -> Vec<String> {
-        let key = match self.path.as_slice() {
-            [key, label] if key == "labels" => return vec![format!("labels.{label}")],
-            [key, ..] => key.as_str(),
-            [] => return Vec::new(),
-        };
-        let section = site::reference().into_iter().filter(|it| it.name == kind.collection());
-        let declared = section.flat_map(|it| it.keys).find(|it| it.name == key);
-        match declared.and_then(|it| it.api_fields) {
-            Some(fields) => fields.iter().copied().map(str::to_owned).collect(),
-            None => vec![key.to_owned()],
+            allowed = allowed.difference(&vids);
         }
+        let list = if allowed.is_empty() { "none".to_owned() } else { allowed.to_string() };
+        done.push(Assignment::new("allowed", &list));
     }
-
-    /// Makes the change in the object as the site file has it.
-    fn apply(&self, object: &mut Value) {
-        let Some((last, outer)) = self.path.split_last() else { return };
-        let parent = outer
-            .iter()
-            .fold(object, |value, key| mapping(value).entry(key.as_str()).or_insert(Value::Null));
-        match &self.value {
-            None if outer == ["labels"] => mapping(parent).remove(last),
-            // The reader takes null for the default, and still refuses an unknown key.
-            value => mapping(parent).insert(last.clone(), value.clone().unwrap_or_default()),
-        };
-    }
+    Ok(done)
 }
 
-/// The list or mapping in `text`. Labels are read as text, or `1.10` would become `1.1`.
-fn collection(key: &str, text: &str) -> Option<Value> {
-    if key != "labels" {
-        return serde_saphyr::from_str(text).ok();
-    }
-    let labels: BTreeMap<String, Option<String>> = serde_saphyr::from_str(text).ok()?;
-    let labels =
-        labels.into_iter().map(|(key, value)| (key, Value::String(value.unwrap_or_default())));
-    Some(Value::Object(labels.collect()))
-}
-
-/// `value` as a mapping, in place of anything else: `bfd.interval` may follow `bfd: off`.
-fn mapping(value: &mut Value) -> &mut Map<String, Value> {
-    match value {
-        Value::Object(fields) => fields,
-        other => {
-            *other = Map::new().into();
-            mapping(other)
-        }
-    }
-}
-
-/// The object with the assignments made. The limits between objects are left to the daemon.
+/// The object with the assignments made.
 fn assign(current: &Object, assignments: &[Assignment]) -> Result<Object, Failure> {
     let reference = current.reference();
     let mut alone = Topology::default();
     alone.put(current.clone());
     let mut document: Value = serde_saphyr::from_str(&site::to_yaml(&alone))
         .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })?;
-    let object = match &mut document[reference.kind.collection()] {
-        Value::Array(objects) if objects.len() == 1 => &mut objects[0],
-        object => object,
+    let keys = match document[reference.kind.collection()].take() {
+        Value::Array(mut objects) => objects.pop().unwrap_or_default(),
+        keys => keys,
     };
-    for assignment in assignments {
-        assignment.apply(object);
-    }
-    let changed = site::parse_objects("set", &escaped_json(&document.to_string()));
-    let changed = changed.map_err(|errors| {
-        let lines = errors.iter().map(|e| format!("{reference}: {}\n  {}", e.message, e.help));
-        Failure::Site(lines.collect::<Vec<_>>().join("\n"))
+    let changed = assignment::object(reference.kind, keys, assignments).map_err(|errors| {
+        let failure = assignment::mistakes(&reference.to_string(), &errors);
+        match errors.iter().find_map(|error| clearing_advice(reference.kind, error)) {
+            Some(advice) => failure.advise(advice),
+            None => failure,
+        }
     })?;
-    changed.object(&reference).ok_or_else(|| {
+    changed.filter(|changed| changed.reference() == reference).ok_or_else(|| {
         Failure::Usage(format!(
-            "`set` cannot change what identifies {reference}: apply a new object and delete this one"
+            "`set` cannot change what identifies {reference}: create a new object and delete this one"
         ))
     })
+}
+
+/// How to follow a remedy that was written for a file, where a key can be left out.
+fn clearing_advice(kind: Kind, error: &SiteError) -> Option<&'static str> {
+    let is_about_binding = error.message.contains("interface");
+    match kind {
+        Kind::Trunk if is_about_binding => {
+            Some("`KEY=` clears a key: `host= interface=` clears the interface, `lag=` the LAG")
+        }
+        Kind::AccessPort if is_about_binding => {
+            Some("`KEY=` clears a key: `host= interface=` unbinds the port")
+        }
+        _ => error.help.starts_with("remove ").then_some("`KEY=` clears a key"),
+    }
+}
+
+/// `none` is a valid name, so the daemon looks for an object that is called so.
+fn explain_none(failure: Failure, assignments: &[Assignment]) -> Failure {
+    let is_name = |it: &&Assignment| matches!(it.key(), "host" | "interface" | "lag");
+    let nones = assignments.iter().filter(is_name).filter(|it| it.text() == Some("none"));
+    let cleared: Vec<_> = nones.map(|it| format!("{}=", it.key())).collect();
+    if cleared.is_empty() || failure.exit() != Exit::Invalid {
+        return failure;
+    }
+    let (none, cleared) = (Quoted("none"), cleared.join(" "));
+    failure.advise(&format!("{none} is taken as a name here; for no value, write `{cleared}`"))
 }
 
 #[cfg(test)]

@@ -1,18 +1,22 @@
 //! `sluice suppression`: the addresses for which this host answers ARP and ND.
 
+use std::cell::Cell;
 use std::io::Write;
 
+use proto::v1::resource::Spec;
 use proto::v1::{
     FlushSuppressionEntriesRequest, ListSuppressionEntriesRequest, ListSuppressionEntriesResponse,
-    SuppressionEntry,
+    Resource, SuppressionEntry,
 };
 
+use super::get;
 use super::hosts::{self, Body, View};
 use crate::args::{Suppression, SuppressionFlush, SuppressionShow};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, Progress, Report, Table, grouped, span, word, yes};
+use crate::kind::Kind;
+use crate::output::{Output, Progress, Report, Table, grouped, span, tell, word, yes};
 
 /// Shows or flushes the entries.
 pub(super) async fn run<W: Write>(
@@ -43,7 +47,17 @@ async fn show<W: Write>(
         page_size: i32::MAX,
         page_token: String::new(),
     };
-    hosts::show(client, &given.hosts, out, async |host| read(host, &filter).await).await
+    let has_entries = Cell::new(false);
+    let read = async |host: &Client| {
+        let view = read(host, &filter).await?;
+        has_entries.set(has_entries.get() || !view.value.entries.is_empty());
+        Ok(view)
+    };
+    let exit = hosts::show(client, &given.hosts, out, read).await?;
+    if !has_entries.get() {
+        tell_if_off(client, &filter.bridge).await;
+    }
+    Ok(exit)
 }
 
 async fn read(
@@ -69,6 +83,26 @@ async fn read(
     let names = all.entries.iter().map(|entry| entry.address.clone()).collect();
     let body = Body::Table(table(&all.entries));
     Ok(View { value: all, names, body, exit: Exit::Ok })
+}
+
+/// Explains an empty listing of `bridge`, or of all bridges if that is empty. The listing stands without this.
+async fn tell_if_off(client: &Client, bridge: &str) {
+    let bridges = match bridge {
+        "" => get::list(client, Kind::Bridge).await.map(|list| list.resources),
+        name => get::fetch(client, Kind::Bridge, name).await.map(|one| vec![one]),
+    };
+    let is_on =
+        |it: &Resource| matches!(&it.spec, Some(Spec::Bridge(it)) if it.neighbor_suppression);
+    if bridges.is_ok_and(|bridges| !bridges.iter().any(is_on)) {
+        let (whose, name) = match bridge {
+            "" => ("every bridge".to_owned(), "NAME"),
+            name => (format!("bridge {name}"), name),
+        };
+        tell(&format!(
+            "note: ARP and ND suppression is off on {whose}; turn it on: \
+             `sluice set bridges/{name} neighborSuppression=true`"
+        ));
+    }
 }
 
 fn table(entries: &[SuppressionEntry]) -> Table {

@@ -6,6 +6,7 @@ use proto::v1::peer::{Role, State};
 use proto::v1::tunnel_zone::Kind;
 use proto::v1::{Bfd, Counters, ListTunnelsRequest, ListTunnelsResponse, Peer};
 
+use super::clear;
 use super::hosts::{self, Body, View};
 use crate::args::Tunnels;
 use crate::client::Client;
@@ -46,7 +47,9 @@ async fn read(
         }
     }
     let names = answer.peers.iter().map(|peer| peer.name.clone()).collect();
-    let table = table(&answer.peers, wide).marking(&["down", "unresolved", "no-route"]);
+    let cleared = clear::notes(answer.peers.iter().map(|peer| (&peer.port, peer.clear_time)));
+    let table =
+        table(&answer.peers, wide).marking(&["down", "unresolved", "no-route"]).noting(cleared);
     Ok(View { value: answer, names, body: Body::Table(table), exit: Exit::Ok })
 }
 

@@ -8,6 +8,7 @@ use proto::v1::{
     Counters, ListUnderlayRequest, ListUnderlayResponse, ProtocolThread, UnderlayLink,
 };
 
+use super::clear;
 use super::hosts::{self, Body, View};
 use crate::args::Hosts;
 use crate::client::Client;
@@ -37,7 +38,8 @@ fn text(answer: &ListUnderlayResponse, colour: Colour, wide: bool) -> String {
     if !answer.vtep.is_empty() {
         _ = writeln!(text, "VTEP   {}\n", answer.vtep.join(", "));
     }
-    text.push_str(&links(&answer.links, wide).text());
+    let cleared = clear::notes(answer.links.iter().map(|link| (&link.name, link.clear_time)));
+    text.push_str(&links(&answer.links, wide).noting(cleared).text());
     let neighbors = neighbors(&answer.links).marking(&["failed"]).painted(colour);
     text.push('\n');
     text.push_str(&neighbors);

@@ -151,6 +151,12 @@ impl<W: Write> Output<W> {
     }
 }
 
+/// Writes a note or warning to stderr, which keeps it apart from the result.
+pub(crate) fn tell(text: &str) {
+    // Nobody is left to tell if stderr is closed.
+    _ = writeln!(io::stderr(), "{}", escaped_lines(text, Colour::Off));
+}
+
 fn lines(names: &[String]) -> String {
     names.iter().fold(String::new(), |text, name| text + &format!("{}\n", Escaped(name)))
 }

@@ -1,5 +1,7 @@
 //! Borderless columns, as kubectl prints them: easy on the eye, and on `awk`.
 
+use std::fmt::Write as _;
+
 use bridge_model::text::Escaped;
 use comfy_table::presets::NOTHING;
 use comfy_table::{Cell, CellAlignment, ContentArrangement};
@@ -16,13 +18,20 @@ pub(crate) struct Table {
     right: Vec<usize>,
     marked: Vec<&'static str>,
     rows: Vec<Vec<String>>,
+    notes: Vec<String>,
 }
 
 impl Table {
     /// A table with these headings.
     pub(crate) fn new(headings: &[&str]) -> Self {
         let headings = headings.iter().map(|heading| (*heading).to_owned()).collect();
-        Self { headings, right: Vec::new(), marked: Vec::new(), rows: Vec::new() }
+        Self {
+            headings,
+            right: Vec::new(),
+            marked: Vec::new(),
+            rows: Vec::new(),
+            notes: Vec::new(),
+        }
     }
 
     /// Aligns the columns of these headings to the right: for numbers.
@@ -34,6 +43,12 @@ impl Table {
     /// Lets [`Table::painted`] mark the rows that have one of these cells.
     pub(crate) fn marking(mut self, cells: &[&'static str]) -> Self {
         self.marked.extend(cells);
+        self
+    }
+
+    /// Puts these lines below the table.
+    pub(crate) fn noting(mut self, notes: Vec<String>) -> Self {
+        self.notes.extend(notes);
         self
     }
 
@@ -54,11 +69,13 @@ impl Table {
             right: self.right.iter().map(|column| column + 1).collect(),
             marked: self.marked.clone(),
             rows: Vec::new(),
+            notes: Vec::new(),
         }
     }
 
     /// Adds the rows of `other`, each behind the cell `first`.
     pub(crate) fn append(&mut self, first: &str, other: &Self) {
+        self.notes.extend(other.notes.iter().map(|note| format!("{first}: {note}")));
         let first = [shown(first)];
         self.rows.extend(other.rows.iter().map(|row| [&first[..], row].concat()));
     }
@@ -86,10 +103,15 @@ impl Table {
         }
         let is_marked = |row: &Vec<String>| row.iter().any(|cell| self.marked.contains(&&**cell));
         let marks = [false].into_iter().chain(self.rows.iter().map(is_marked));
-        table.lines().zip(marks).fold(String::new(), |text, (line, is_marked)| {
+        let mut text = table.lines().zip(marks).fold(String::new(), |text, (line, is_marked)| {
             let line = line.trim_end();
             text + &if is_marked { colour.paint(Tone::Bad, line) } else { line.to_owned() } + "\n"
-        })
+        });
+        for (index, note) in self.notes.iter().enumerate() {
+            let gap = if index == 0 { "\n" } else { "" };
+            _ = writeln!(text, "{gap}{}", Escaped(note));
+        }
+        text
     }
 }
 

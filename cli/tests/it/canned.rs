@@ -329,6 +329,7 @@ pub(crate) fn ports() -> Vec<Port> {
     };
     vec![
         Port {
+            clear_time: None,
             name: "trunks/trunk0".to_owned(),
             role: port::Role::Trunk.into(),
             state: port::State::Forwarding.into(),
@@ -416,6 +417,7 @@ pub(crate) fn drops() -> Vec<Drop> {
     ];
     vec![
         Drop {
+            clear_time: None,
             reason: "vlan_unknown".to_owned(),
             stage: "classify".to_owned(),
             severity: "config".to_owned(),
@@ -491,6 +493,10 @@ pub(crate) fn neighbors() -> Vec<Neighbor> {
         system_description: "switch\u{1b}[2J of\nmany lines".to_owned(),
         last_seen: Some(span(12)),
         ttl: Some(span(120)),
+        capabilities: vec!["bridge".to_owned(), "router".to_owned()],
+        management_addresses: vec!["192.0.2.7".to_owned()],
+        native_vid: Some(1),
+        max_frame_octets: Some(9216),
     }]
 }
 

@@ -22,6 +22,7 @@ fn names(names: &[&str]) -> Vec<String> {
 
 fn up() -> Peer {
     Peer {
+        clear_time: None,
         name: "hosts/cn-1".to_owned(),
         port: "@cn-1".to_owned(),
         role: peer::Role::Host.into(),
@@ -121,6 +122,7 @@ pub(crate) fn underlay() -> ListUnderlayResponse {
         UnderlayNeighbor { address, mac, state: state.into(), duration: Some(seconds(since)) }
     };
     let tagged = UnderlayLink {
+        clear_time: None,
         name: "%up0:40".to_owned(),
         interface: "up0".to_owned(),
         vlan: Some(40),

@@ -64,6 +64,12 @@ fn get_lists_every_kind() {
 }
 
 #[test]
+fn vlans_and_neighbours_are_listed_as_on_a_switch() {
+    check(Mood::Sound, "get-vlans", &["get", "vlans"], 0);
+    check(Mood::Sound, "lldp-detail", &["lldp", "trunk0", "--detail"], 0);
+}
+
+#[test]
 fn get_shows_one_object() {
     check(Mood::Sound, "get-one", &["get", "trunk", "trunk0"], 0);
 }

@@ -114,6 +114,18 @@ fn a_request_that_was_answered_before_is_not_told_as_if_it_were_done_now() {
 }
 
 #[test]
+fn a_selector_holds_even_if_the_daemon_ignores_it() {
+    let deleted = |selector| {
+        let asked = asked(&["delete", "bridges", "-l", selector]);
+        asked.lines().last().unwrap().to_owned()
+    };
+
+    let netops = deleted("owner=netops");
+    assert!(netops.contains("name: \"bridges/web\", etag: \"41\""), "{netops}");
+    assert!(deleted("owner=nobody").contains("steps: []"));
+}
+
+#[test]
 fn drops_can_be_narrowed() {
     let asked = asked(&["drops", "vlan_unknown", "--port", "trunk0", "--all"]);
 

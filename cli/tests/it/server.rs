@@ -490,7 +490,7 @@ impl GatewayState for Api {
     async fn add_mac(&self, request: Request<AddMacRequest>) -> Answer<AddMacResponse> {
         self.hear(&request).await?;
         let mac = request.get_ref().mac.clone();
-        Ok(Response::new(AddMacResponse { mac, revision: 58 }))
+        Ok(Response::new(AddMacResponse { mac, revision: 58, ..Default::default() }))
     }
 
     async fn delete_mac(&self, request: Request<DeleteMacRequest>) -> Answer<DeleteMacResponse> {
@@ -508,7 +508,7 @@ impl GatewayState for Api {
     async fn list_drops(&self, request: Request<ListDropsRequest>) -> Answer<ListDropsResponse> {
         self.hear(&request).await?;
         let drops = if matches!(self.mood, Mood::Sound) { Vec::new() } else { canned::drops() };
-        Ok(Response::new(ListDropsResponse { drops }))
+        Ok(Response::new(ListDropsResponse { drops, clear_time: None }))
     }
 
     async fn get_accounting(&self, request: Request<GetAccountingRequest>) -> Answer<Accounting> {

@@ -41,6 +41,8 @@ const TABLE: &[(&str, ApiRole)] = &[
     ("/sluice.v1.GatewayEvents/ListEvents", Viewer),
     ("/sluice.v1.GatewayEvents/WatchEvents", Viewer),
     ("/sluice.v1.GatewayEvents/ListMacHistory", Viewer),
+    ("/sluice.v1.GatewayCounters/ClearCounters", Provisioner),
+    ("/sluice.v1.GatewayLags/ListLags", Viewer),
     ("/sluice.v1.GatewayInterfaces/AddInterfaces", Admin),
     ("/sluice.v1.GatewayInterfaces/RemoveInterfaces", Admin),
     ("/sluice.v1.GatewayInterfaces/ReloadInterfaces", Admin),

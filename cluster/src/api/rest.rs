@@ -272,6 +272,7 @@ async fn list(
         kind: kind(&collection)?,
         page_size: query.number("pageSize")?,
         page_token: query.text("pageToken"),
+        label_selector: query.text("labelSelector"),
     };
     query.end()?;
     message(&services.config.list_resources(asked(&parts, request)).await?)

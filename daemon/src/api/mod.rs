@@ -18,8 +18,10 @@ use std::time::Duration;
 use cluster::api::{Api, ApiServer, ConfigService, Listener};
 use cluster::host::Cluster;
 use proto::v1::gateway_capture_server::GatewayCaptureServer;
+use proto::v1::gateway_counters_server::GatewayCountersServer;
 use proto::v1::gateway_events_server::GatewayEventsServer;
 use proto::v1::gateway_interfaces_server::GatewayInterfacesServer;
+use proto::v1::gateway_lags_server::GatewayLagsServer;
 use proto::v1::gateway_state_server::GatewayStateServer;
 use proto::v1::gateway_suppression_server::GatewaySuppressionServer;
 use proto::v1::gateway_trace_server::GatewayTraceServer;
@@ -29,19 +31,22 @@ use crate::api::interfaces::{Configured, InterfaceService, Registry};
 use crate::api::local_host::Local;
 use crate::api::reload::Reloader;
 use crate::api::service::{
-    CaptureService, EventService, StateService, SuppressionService, TraceService,
+    CaptureService, CounterService, EventService, LagService, StateService, SuppressionService,
+    TraceService,
 };
 use crate::control::ControlHandle;
 use crate::state::Shared;
 
 /// The names of our services.
-const SERVICES: [&str; 6] = [
+const SERVICES: [&str; 8] = [
     "sluice.v1.GatewayCapture",
     "sluice.v1.GatewayState",
     "sluice.v1.GatewayEvents",
     "sluice.v1.GatewayInterfaces",
     "sluice.v1.GatewaySuppression",
     "sluice.v1.GatewayTrace",
+    "sluice.v1.GatewayCounters",
+    "sluice.v1.GatewayLags",
 ];
 /// How often a remote listener that cannot be served yet is tried again: whoever has made the host a
 /// member of a cluster goes on with the API at once.
@@ -88,11 +93,15 @@ pub async fn serve(
         let events = EventService::new(Arc::clone(&looked_at), config.clone());
         let capture = CaptureService::new(Arc::clone(&looked_at), config.clone());
         let suppression = SuppressionService::new(Arc::clone(&looked_at), config.clone());
+        let counters = CounterService::new(Arc::clone(&looked_at), config.clone());
+        let lags = LagService::new(Arc::clone(&looked_at));
         let state = StateService::new(looked_at, control, config.clone(), Arc::clone(&registry));
         let interfaces = InterfaceService::new(Arc::clone(&registry), config.clone());
         Routes::new(GatewayStateServer::new(state))
             .add_service(GatewayEventsServer::new(events))
             .add_service(GatewayCaptureServer::new(capture))
+            .add_service(GatewayCountersServer::new(counters))
+            .add_service(GatewayLagsServer::new(lags))
             .add_service(GatewayInterfacesServer::new(interfaces))
             .add_service(GatewaySuppressionServer::new(suppression))
             .add_service(GatewayTraceServer::new(trace))

@@ -39,6 +39,7 @@ impl Control {
         self.compiler.forget_checked();
         let raw = self.shared.raw_counts();
         self.shared.past_counts.lock().note(&released, &raw);
+        self.shared.baselines.lock().forget(&released);
         self.shared.observed.lock().samples.forget(|sample| released.contains(&sample.port));
     }
 }

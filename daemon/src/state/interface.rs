@@ -27,6 +27,8 @@ pub struct Interface {
     pub workers: Vec<usize>,
     /// What was unwise about its device when that was opened.
     pub warning: Option<String>,
+    /// What the counters of its driver stood at when they were cleared. A new device has none.
+    pub baseline: Mutex<Option<super::cleared::DriverBaseline>>,
     /// Its address.
     mac: AtomicU64,
     hardware: Hardware,
@@ -128,6 +130,7 @@ impl Interface {
             name: site_name(&config.name),
             kind: config.kind.as_str(),
             mtu: config.mtu,
+            baseline: Mutex::default(),
             config,
             driver: String::new(),
             workers: Vec::new(),

@@ -4,6 +4,7 @@
 //! here are held for as long as it takes to clone a pointer or to copy a table for a reply, and no
 //! worker ever takes one.
 
+pub mod cleared;
 pub mod clock;
 pub mod conditions;
 pub mod drop_samples;
@@ -249,6 +250,8 @@ pub struct Shared {
     pub interfaces: InterfaceTable,
     /// What was counted for names whose counters have gone to others.
     pub past_counts: Mutex<PastCounts>,
+    /// What the counters of ports stood at when they were cleared.
+    pub baselines: Mutex<cleared::Baselines>,
     /// What the protocol thread shows.
     pub protocols: Arc<Board>,
     /// What the API asks of it.
@@ -284,6 +287,7 @@ impl Shared {
             tappers: Mutex::default(),
             interfaces: InterfaceTable::default(),
             past_counts: Mutex::default(),
+            baselines: Mutex::default(),
             protocols,
             suppression: Arc::default(),
             timings: Timings::default(),

@@ -8,6 +8,10 @@ use protocols::lacp::{GroupView, Hold, MemberView, WhyNot};
 use crate::state::conditions::{Condition, Reason};
 use crate::state::{Shared, SiteView};
 
+/// In place of the general remedy for a member that is out, which is about LACP.
+const STATIC_REMEDY: &str =
+    "See the message for the cause. Plug in the cable, or enable that port on the switch.";
+
 /// A LAG member that carries no traffic.
 #[derive(Clone, Debug)]
 pub(super) struct LeftOut {
@@ -37,7 +41,9 @@ pub(super) fn conditions(shared: &Shared, site: &SiteView, list: &mut Vec<Condit
         let out = left_out(name, view, site).into_iter();
         let out: Vec<_> = out.map(|out| format!("{}: {}", out.interface, out.why)).collect();
         if !out.is_empty() {
-            list.push(Condition::new(Reason::LagMemberOut, object, out.join("; ")));
+            let remedy = (view.mode == Mode::Static).then(|| STATIC_REMEDY.to_owned());
+            let condition = Condition::new(Reason::LagMemberOut, object, out.join("; "));
+            list.push(Condition { remedy, ..condition });
         }
     }
 }

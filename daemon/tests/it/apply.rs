@@ -227,6 +227,7 @@ fn four_thousand_vlan_links_apply_and_page() {
             kind: v1::ResourceKind::VlanLink.into(),
             page_size: 1500,
             page_token,
+            ..Default::default()
         };
         let page = client.config(|mut c| async move { c.list_resources(request).await }).unwrap();
         names.extend(page.resources.into_iter().map(|resource| resource.name));

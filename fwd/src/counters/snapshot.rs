@@ -1,5 +1,6 @@
 //! Counters as read: plain values.
 
+use std::array::from_fn;
 use std::ops::AddAssign;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
@@ -13,6 +14,15 @@ pub struct Traffic {
     pub frames: u64,
     /// Octets.
     pub octets: u64,
+}
+
+impl Traffic {
+    const fn since(self, earlier: Self) -> Self {
+        Self {
+            frames: self.frames.saturating_sub(earlier.frames),
+            octets: self.octets.saturating_sub(earlier.octets),
+        }
+    }
 }
 
 /// The counters of one port slot.
@@ -45,6 +55,17 @@ impl PortSnapshot {
     pub fn dropped(&self) -> u64 {
         self.drops.iter().sum()
     }
+
+    /// What was counted after `earlier`; zero where that is in fact the later one.
+    #[must_use]
+    pub fn since(&self, earlier: &Self) -> Self {
+        Self {
+            rx: self.rx.since(earlier.rx),
+            tx: self.tx.since(earlier.tx),
+            drops: from_fn(|at| self.drops[at].saturating_sub(earlier.drops[at])),
+            consumed: from_fn(|at| self.consumed[at].saturating_sub(earlier.consumed[at])),
+        }
+    }
 }
 
 /// The counters of one VID on one trunk. They are not part of the accounting and may run ahead of
@@ -61,6 +82,20 @@ pub struct VidSnapshot {
     pub storm_tx: u64,
     /// Frames that came in with this outer VID and were dropped as `vlan_unknown`.
     pub unknown: u64,
+}
+
+impl VidSnapshot {
+    /// As [`PortSnapshot::since`].
+    #[must_use]
+    pub const fn since(self, earlier: Self) -> Self {
+        Self {
+            rx: self.rx.since(earlier.rx),
+            tx: self.tx.since(earlier.tx),
+            storm_rx: self.storm_rx.saturating_sub(earlier.storm_rx),
+            storm_tx: self.storm_tx.saturating_sub(earlier.storm_tx),
+            unknown: self.unknown.saturating_sub(earlier.unknown),
+        }
+    }
 }
 
 impl AddAssign for VidSnapshot {

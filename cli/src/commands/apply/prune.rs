@@ -1,26 +1,18 @@
 //! The question before `apply --prune` removes much.
 
-use std::collections::BTreeMap;
-use std::io::{self, IsTerminal as _};
-
 use bridge_model::preflight::capacity;
 use bridge_model::site;
 use proto::v1::ApplyResponse;
 use proto::v1::difference::Kind;
 
 use super::super::Document;
-use super::super::confirm::confirm;
+use super::super::confirm::{MANY, confirm, is_attended, listing};
 use super::count;
 use crate::failure::Failure;
 
-/// Removing this many objects is much in a site of any size.
-const MANY: usize = 10;
-/// How many objects of each kind the question names.
-const NAMED: usize = 5;
-
 /// Asks whether `plan` is meant, if it removes much and a person is there.
 pub(super) fn ask_if_much(plan: &ApplyResponse, document: &Document) -> Result<(), Failure> {
-    if !io::stdin().is_terminal() || !io::stderr().is_terminal() {
+    if !is_attended() {
         return Ok(());
     }
     question(plan, document).map_or(Ok(()), |question| confirm(&question))
@@ -34,18 +26,8 @@ fn question(plan: &ApplyResponse, document: &Document) -> Option<String> {
     if removed < MANY && removed < staying {
         return None;
     }
-    let mut by_kind: BTreeMap<&str, Vec<&str>> = BTreeMap::new();
     let removals = plan.differences.iter().filter(|found| found.kind() == Kind::Removed);
-    for (kind, name) in removals.filter_map(|found| found.object.split_once('/')) {
-        by_kind.entry(kind).or_default().push(name);
-    }
-    let line = |(kind, names): (&str, Vec<&str>)| {
-        let (named, others) = names.split_at(names.len().min(NAMED));
-        let more =
-            if others.is_empty() { String::new() } else { format!(" and {} more", others.len()) };
-        format!("  {kind}: {}{more}\n", named.join(", "))
-    };
-    let lines = by_kind.into_iter().map(line).collect::<Vec<_>>().concat();
+    let lines = listing(removals.map(|found| found.object.as_str()));
     let total = removed + staying;
     Some(format!("--prune removes {removed} of the site's {total} objects:\n{lines}Remove them?"))
 }

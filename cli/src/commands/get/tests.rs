@@ -1,5 +1,3 @@
-use bridge_model::site;
-
 use super::*;
 
 /// The cells of the one object of a document, by heading.

@@ -11,6 +11,7 @@ fn object(document: &str) -> Object {
 fn set(current: &Object, arguments: &[&str]) -> Result<Object, Failure> {
     let assignments = arguments.iter().map(|text| Assignment::parse(text));
     let assignments = assignments.collect::<Result<Vec<_>, _>>()?;
+    let assignments = absolute(current, assignments)?;
     let changed = assign(current, &assignments)?;
     let paths = update_mask(&assignments, current, &changed);
     let merged = resource::merge(&current.into(), &(&changed).into(), &paths).unwrap();
@@ -80,6 +81,32 @@ fn none_clears_a_key_unless_it_can_be_a_name() {
     assert_eq!(cleared.unwrap(), trunk(""));
     assert_ne!(set(&trunk(""), &["lag=none"]).unwrap(), trunk(""));
     assert_eq!(set(&current, &["tpid=none"]).unwrap_err().exit(), Exit::Invalid);
+}
+
+#[test]
+fn null_clears_a_name_and_the_advice_says_how_to_clear() {
+    let trunk = |keys: &str| object(&format!("trunks: [{{name: t, gatewayBridge: gw, {keys}}}]"));
+    let bound = trunk("host: h, interface: e");
+
+    assert_eq!(set(&bound, &["lag=b", "host=null", "interface=~"]).unwrap(), trunk("lag: b"));
+    let failure = set(&bound, &["lag=b"]).unwrap_err();
+    assert!(failure.to_string().contains("`host= interface=`"), "{failure}");
+    assert_eq!(failure.exit(), Exit::Invalid);
+}
+
+#[test]
+fn vlans_are_added_to_and_removed_from_a_list() {
+    let trunk =
+        |list| object(&format!("trunks: [{{name: t, gatewayBridge: gw, allowed: {list}}}]"));
+    for (from, typed, to) in [
+        ("[10]", &["allowed+=20-30", "allowed-=21-30,99"][..], "[10, 20]"),
+        ("[10]", &["allowed-=10"], "[]"),
+        ("null", &["allowed=1-4094", "allowed-=1"], "[2-4094]"),
+    ] {
+        assert_eq!(set(&trunk(from), typed).unwrap(), trunk(to));
+    }
+    let failure = set(&trunk("null"), &["allowed+=5"]).unwrap_err();
+    assert!(failure.to_string().contains("allows every linked VLAN"), "{failure}");
 }
 
 #[test]

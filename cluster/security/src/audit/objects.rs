@@ -50,6 +50,8 @@ audited! {
     v1::FlushMacsRequest, |it| it.scope.as_ref().map(flushed);
     v1::FlushSuppressionEntriesRequest, |it| named("bridges", &it.bridge).into_iter()
         .chain(named("addresses", &it.address)).chain(it.all.then(|| "host".to_owned()));
+    v1::ClearCountersRequest, |it| it.names.is_empty().then(|| "host".to_owned());
+    v1::ClearCountersResponse, |it| it.names.clone();
     v1::AddInterfacesRequest, |it| it.interfaces.iter().filter_map(|it| named("interfaces", &it.name)),
         dry_run: validate_only;
     v1::RemoveInterfacesRequest, |it| it.names.iter().filter_map(|name| named("interfaces", name)),

@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bridge_model::replicated::{Etag, Forgotten, MemberRole, Record, Replicated, Stamp};
-use bridge_model::topology::{Kind, ObjectRef};
+use bridge_model::topology::{Kind, ObjectRef, Selector};
 use bridge_model::types::{Name, Revision};
 use prost::Message as _;
 use proto::failure::Failure;
@@ -71,10 +71,11 @@ impl<'a> Statuses<'a> {
         });
     }
 
-    /// One page of the objects of a kind, with their status: at most `len`, and as many as fit.
+    /// One page of the objects of a kind that `selector` matches, with their status: at most `len`, and as many as fit.
     pub(super) fn list(
         &self,
         kind: Kind,
+        selector: &Selector,
         token: &str,
         len: usize,
         mut room: Room,
@@ -88,6 +89,9 @@ impl<'a> Statuses<'a> {
         let mut page =
             v1::ListResourcesResponse { revision: state.revision.0, ..Default::default() };
         for (name, stamp) in stamps.take_while(|(name, _)| name.kind == kind) {
+            if !selector.selects(&state.topology, name) {
+                continue;
+            }
             let Some(object) = state.topology.object(name) else { continue };
             let mut resource = v1::Resource::from(&object);
             self.complete(&mut resource, Some(*stamp));

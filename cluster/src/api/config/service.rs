@@ -155,9 +155,10 @@ impl GatewayConfig for ConfigService {
         let request = request.into_inner();
         let kind = resource::kind("kind", request.kind)?;
         let len = field::page_len("page_size", request.page_size)?;
+        let selector = field::selector("label_selector", &request.label_selector)?;
         let state = self.backend().state();
         let statuses = read::Statuses::new(&state, self.backend(), self.host());
-        Ok(Response::new(statuses.list(kind, &request.page_token, len, room)?))
+        Ok(Response::new(statuses.list(kind, &selector, &request.page_token, len, room)?))
     }
 
     async fn create_resource(

@@ -105,7 +105,8 @@ async fn a_page_of_objects_ends_where_the_answer_is_full() {
     let (mut names, mut page_token) = (BTreeSet::new(), String::new());
     loop {
         let kind = v1::ResourceKind::Bridge.into();
-        let request = v1::ListResourcesRequest { kind, page_size: 1000, page_token };
+        let request =
+            v1::ListResourcesRequest { kind, page_size: 1000, page_token, ..Default::default() };
         let page = client.list_resources(small(request)).await.unwrap().into_inner();
         assert!(page.resources.into_iter().all(|resource| names.insert(resource.name)));
         page_token = page.next_page_token;

@@ -44,6 +44,25 @@ async fn they_are_set_masked_listed_exported_and_rolled_back() {
 }
 
 #[tokio::test]
+async fn a_selector_narrows_a_listing_page_by_page() {
+    let served = serve().await;
+    let site =
+        "bridges: [{name: a, labels: {env: x}}, {name: b}, {name: c, labels: {env: x}}, {name: d}]";
+    served.apply(document(site)).await.unwrap();
+    let list = "GET /v1/bridges?labelSelector=env%3Dx&pageSize=1";
+
+    let (_, _, first) = served.http(list, "").await;
+    let token = first["nextPageToken"].as_str().unwrap();
+    let (_, _, last) = served.http(&format!("{list}&pageToken={token}"), "").await;
+
+    assert_eq!(first["resources"][0]["name"], "bridges/a");
+    assert_eq!(last["resources"][0]["name"], "bridges/c");
+    assert_eq!(last["nextPageToken"], "");
+    let (code, _, refused) = served.http("GET /v1/bridges?labelSelector=%3Dx", "").await;
+    assert!(code == 400 && refused.to_string().contains("label_selector"), "{refused}");
+}
+
+#[tokio::test]
 async fn they_go_with_their_object() {
     let served = serve().await;
     let described = "bridges: [{name: web, description: Web tier}]";

@@ -10,6 +10,8 @@ use proto::failure::Failure;
 use proto::{field, v1};
 use wire;
 
+use super::counters::since_clear;
+use super::ports::vid_counts;
 use super::timestamp;
 use crate::state::{Observed, Shared, SiteView};
 use crate::status::owner_text;
@@ -60,9 +62,10 @@ fn unknown_vlans(shared: &Shared, site: &SiteView, trunk: &Name) -> Vec<v1::Unkn
     let links = gateway.into_iter().flat_map(|gateway| site.topology.links_of(gateway));
     let stacked: VlanSet =
         links.filter_map(|link| link.key.inner_vid.and(Some(link.key.vid))).collect();
+    let slot = site.slots.find(&Owner::Port(trunk.clone()));
     let count = |vid: VlanId| {
-        let frames: u64 =
-            shared.workers.iter().map(|one| one.counters.vid(block, vid).unknown).sum();
+        let baseline = slot.map(|slot| shared.baselines.lock().vid(slot, vid));
+        let frames = vid_counts(shared, block, vid).since(baseline.unwrap_or_default()).unknown;
         (frames > 0).then(|| v1::UnknownVlan {
             vid: vid.get().into(),
             frames,
@@ -90,9 +93,10 @@ pub(super) fn drops(
         text => Some(text.parse().map_err(|why| field::bad("reason", &why))?),
     };
     let site = shared.site();
-    let total = shared.reading().total;
+    let total = since_clear(shared);
     let observed = shared.observed.lock();
     let mut lines: Vec<(DropReason, v1::Drop)> = Vec::new();
+    let mut last_cleared = None;
     let mut is_known = request.port.is_empty() || is_port(&site.topology, &request.port);
     let reasons = || DropReason::ALL.iter().copied().filter(|r| wanted.is_none_or(|w| w == *r));
     for (index, owner) in site.slots.owners().iter().enumerate() {
@@ -103,6 +107,8 @@ pub(super) fn drops(
             continue;
         }
         is_known = true;
+        let cleared = shared.baselines.lock().time(slot);
+        last_cleared = last_cleared.max(cleared);
         for reason in reasons() {
             let frames = total.drops(slot, reason);
             if frames == 0 {
@@ -114,6 +120,7 @@ pub(super) fn drops(
             if let (DropReason::VlanUnknown, Owner::Port(trunk)) = (reason, owner) {
                 line.unknown_vlans = unknown_vlans(shared, &site, trunk);
             }
+            line.clear_time = cleared.map(timestamp);
             line.frames_per_second = observed.window.per_second(|r| r.total.drops(slot, reason));
             lines.push((reason, line));
         }
@@ -134,5 +141,6 @@ pub(super) fn drops(
         let severity = badness(b.severity()).cmp(&badness(a.severity()));
         dropped.then(severity).then(line_b.frames.cmp(&line_a.frames))
     });
-    Ok(v1::ListDropsResponse { drops: lines.into_iter().map(|(_, line)| line).collect() })
+    let drops = lines.into_iter().map(|(_, line)| line).collect();
+    Ok(v1::ListDropsResponse { drops, clear_time: last_cleared.map(timestamp) })
 }

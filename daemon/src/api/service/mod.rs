@@ -2,8 +2,10 @@
 
 mod accounting;
 mod capture;
+mod counters;
 mod drops;
 mod events;
+mod lags;
 mod macs;
 mod neighbors;
 mod paging;
@@ -17,7 +19,9 @@ mod tunnels;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 pub use capture::CaptureService;
+pub use counters::CounterService;
 pub use events::EventService;
+pub use lags::LagService;
 pub use state::StateService;
 pub(crate) use status::condition;
 pub use suppression::SuppressionService;

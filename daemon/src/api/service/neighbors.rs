@@ -27,6 +27,14 @@ pub(super) fn neighbors(shared: &Shared) -> v1::ListNeighborsResponse {
             system_description: said.system_description.clone().unwrap_or_default(),
             last_seen: Some(duration(now.saturating_sub(heard.last_seen))),
             ttl: Some(duration(said.time_to_live)),
+            capabilities: said.capability_names().map(str::to_owned).collect(),
+            management_addresses: said
+                .management_addresses
+                .iter()
+                .map(ToString::to_string)
+                .collect(),
+            native_vid: said.native_vid.map(u32::from),
+            max_frame_octets: said.max_frame_len.map(u32::from),
         }
     });
     v1::ListNeighborsResponse { neighbors: neighbors.collect() }

@@ -2,10 +2,12 @@
 
 use bridge_model::topology::Kind;
 use bridge_model::types::{InterfaceId, Name, VlanId};
-use fwd::counters::{Owner, PortSlot, PortSnapshot, Snapshot, Traffic, VidSnapshot};
+use fwd::counters::{Owner, PortSlot, PortSnapshot, Snapshot, Traffic, TrunkBlock, VidSnapshot};
 use proto::failure::Failure;
 use proto::{resource, v1};
 
+use super::counters::{clear_time, since_clear};
+use super::timestamp;
 use crate::state::interface::Interface;
 use crate::state::ports::{PortState, PortView, without_lease};
 use crate::state::{Observed, Reading, Shared, SiteView};
@@ -17,7 +19,7 @@ pub(super) fn list(
     with_vlans: bool,
 ) -> Result<v1::ListPortsResponse, Failure> {
     let site = shared.site();
-    let total = shared.reading().total;
+    let total = since_clear(shared);
     let is_wanted = |port: &&PortView| wanted.is_none_or(|wanted| *wanted == port.name);
     let ports: Vec<_> = site
         .ports
@@ -56,13 +58,21 @@ pub(super) fn rates(observed: &Observed, slot: Option<PortSlot>) -> v1::Rates {
     }
 }
 
+/// The counters of one VID of a trunk, of all workers together and since the start.
+pub(super) fn vid_counts(shared: &Shared, block: TrunkBlock, vid: VlanId) -> VidSnapshot {
+    let mut sum = VidSnapshot::default();
+    for worker in &shared.workers {
+        sum += worker.counters.vid(block, vid);
+    }
+    sum
+}
+
 fn vlans(shared: &Shared, site: &SiteView, port: &PortView) -> Vec<v1::VlanCounters> {
     let Some(block) = site.slots.find_trunk(&port.name) else { return Vec::new() };
+    let slot = site.slots.find(&Owner::Port(port.name.clone()));
     let count = |vid: VlanId| {
-        let mut sum = VidSnapshot::default();
-        for worker in &shared.workers {
-            sum += worker.counters.vid(block, vid);
-        }
+        let baseline = slot.map(|slot| shared.baselines.lock().vid(slot, vid));
+        let sum = vid_counts(shared, block, vid).since(baseline.unwrap_or_default());
         let forwarding = port.forwarding.contains(vid);
         let is_shown = forwarding || sum.rx.frames > 0 || sum.tx.frames > 0;
         is_shown.then(|| v1::VlanCounters {
@@ -117,6 +127,7 @@ fn port(
         mac_entries,
         forwarding_vids: resource::ranges(&view.forwarding),
         rates: Some(rates),
+        clear_time: clear_time(shared, slot),
     }
 }
 
@@ -126,7 +137,8 @@ pub(super) fn interface(
     (id, interface): (InterfaceId, &Interface),
     all: bool,
 ) -> v1::Interface {
-    let counted = interface.statistics();
+    let baseline = *interface.baseline.lock();
+    let (now, before) = (interface.statistics(), baseline.map(|it| it.counts).unwrap_or_default());
     let is_bound = |port: &&PortView| {
         port.members.contains(&interface.name)
             || port.members.is_empty() && port.interface == interface.name
@@ -151,15 +163,16 @@ pub(super) fn interface(
         mtu: interface.mtu.into(),
         mac: interface.mac().to_string(),
         counters: Some(v1::DriverCounters {
-            rx_packets: counted.received_frames,
-            rx_octets: counted.received_octets,
-            tx_packets: counted.sent_frames,
-            tx_octets: counted.sent_octets,
-            rx_missed: counted.missed_frames,
-            rx_errors: counted.receive_errors,
-            tx_errors: counted.transmit_errors,
-            rx_no_buffer: counted.no_buffer,
+            rx_packets: now.received_frames.saturating_sub(before.received_frames),
+            rx_octets: now.received_octets.saturating_sub(before.received_octets),
+            tx_packets: now.sent_frames.saturating_sub(before.sent_frames),
+            tx_octets: now.sent_octets.saturating_sub(before.sent_octets),
+            rx_missed: now.missed_frames.saturating_sub(before.missed_frames),
+            rx_errors: now.receive_errors.saturating_sub(before.receive_errors),
+            tx_errors: now.transmit_errors.saturating_sub(before.transmit_errors),
+            rx_no_buffer: now.no_buffer.saturating_sub(before.no_buffer),
         }),
+        clear_time: baseline.map(|baseline| timestamp(baseline.time)),
         driver_counters: driver_counters
             .into_iter()
             .map(|counter| v1::DriverCounter { name: counter.name, value: counter.value })

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use bridge_model::preflight::lint::{self, Line};
 use bridge_model::replicated::{Author, Edit, Object, Presence};
 use bridge_model::topology::{Kind, ObjectRef, Topology};
 use bridge_model::types::Name;
@@ -60,10 +61,14 @@ impl StateService {
             return Err(not_found(&format!("port {}", entry.port)));
         }
         let mac = Some(v1::StaticMac::from(&entry));
+        let previous = topology.static_macs.get(&entry.key).map(v1::StaticMac::from);
+        let unused = lint::unused_seeds(&topology, &entry.key.bridge);
+        let unused = unused.filter(|_| !entry.seed.is_empty());
+        let notes = unused.iter().map(|hint| Line::from(hint).to_string()).collect();
         let edits = vec![Edit::Put(topology.annotate(Object::StaticMac(entry)), Presence::Any)];
         let asked = (request.request_id.as_str(), digest(&wire.encode_to_vec()));
         let made = self.config.edit(author, edits, asked, request.validate_only).await?;
-        Ok(v1::AddMacResponse { mac, revision: made.0 })
+        Ok(v1::AddMacResponse { mac, revision: made.0, previous, notes })
     }
 
     async fn delete(

@@ -11,6 +11,7 @@ use proto::failure::Failure;
 use proto::{field, v1};
 use protocols::underlay::{BfdView, Hops, NeighborState, NeighborView};
 
+use super::counters::{clear_time, since_clear};
 use super::duration;
 use super::ports::{counters, rates};
 use crate::state::interface::Interface;
@@ -32,6 +33,7 @@ struct Sources<'s> {
 
 /// What is counted for one port.
 struct Counted {
+    clear_time: Option<pbjson_types::Timestamp>,
     port: PortSnapshot,
     rates: v1::Rates,
     mac_entries: u64,
@@ -42,6 +44,7 @@ impl Sources<'_> {
         let slot = self.site.slots.find(&Owner::Port(port.clone()));
         let learned = |slot| self.shared.learning.lock().learner.learned_by_port(slot);
         Counted {
+            clear_time: clear_time(self.shared, slot),
             port: slot.map_or_else(PortSnapshot::default, |slot| self.total.port(slot)),
             mac_entries: slot.map_or(0, learned),
             rates: rates(&self.shared.observed.lock(), slot),
@@ -111,7 +114,7 @@ impl Sources<'_> {
             Encapsulation::Gre => v1::tunnel_zone::Kind::Gre,
         };
         let port = Name::of_peer(&peer.name);
-        let Counted { port: counted, rates, mac_entries } = self.counted(&port);
+        let Counted { port: counted, rates, mac_entries, clear_time } = self.counted(&port);
         let seen = self.seen.peer(&peer.name);
         v1::Peer {
             name: object.to_string(),
@@ -135,6 +138,7 @@ impl Sources<'_> {
             counters: Some(counters(counted.rx, counted.tx)),
             dropped_packets: counted.dropped(),
             mac_entries,
+            clear_time,
             rates: Some(rates),
         }
     }
@@ -177,6 +181,7 @@ impl Sources<'_> {
             neighbors: neighbors.map(|neighbor| self.neighbor(neighbor)).collect(),
             counters: counted.as_ref().map(|counted| counters(counted.port.rx, counted.port.tx)),
             dropped_packets: counted.as_ref().map_or(0, |counted| counted.port.dropped()),
+            clear_time: counted.as_ref().and_then(|counted| counted.clear_time),
             rates: counted.map(|counted| counted.rates),
         }
     }
@@ -192,7 +197,7 @@ pub(super) fn tunnels(
         text => Some(field::peer_name("peer", text)?),
     };
     let (site, seen) = (shared.site(), shared.protocols.get());
-    let total = shared.reading().total;
+    let total = since_clear(shared);
     let sources = Sources { shared, site: &site, seen: &seen, total, now: shared.now() };
     let bridges = peers::bridges(&site.tables);
     let peers: Vec<_> = site
@@ -215,7 +220,7 @@ pub(super) fn tunnels(
 /// `ListUnderlay`.
 pub(super) fn underlay(shared: &Shared) -> v1::ListUnderlayResponse {
     let (site, seen) = (shared.site(), shared.protocols.get());
-    let total = shared.reading().total;
+    let total = since_clear(shared);
     let sources = Sources { shared, site: &site, seen: &seen, total, now: shared.now() };
     let links = &site.tables.underlay.links;
     let host = site.topology.hosts.get(&site.view.host);

@@ -1,0 +1,28 @@
+//! Arguments of the commands that show what the links lead to.
+
+use clap::Args;
+
+use super::Hosts;
+
+/// Arguments of `lags`.
+#[derive(Debug, Args)]
+pub(crate) struct Lags {
+    /// Only this LAG
+    pub(crate) lag: Option<String>,
+    /// Which hosts.
+    #[command(flatten)]
+    pub(crate) hosts: Hosts,
+}
+
+/// Arguments of `lldp`.
+#[derive(Debug, Args)]
+pub(crate) struct Lldp {
+    /// Only the neighbours of this trunk or interface
+    pub(crate) port: Option<String>,
+    /// Show each neighbour in full
+    #[arg(long)]
+    pub(crate) detail: bool,
+    /// Which hosts.
+    #[command(flatten)]
+    pub(crate) hosts: Hosts,
+}

@@ -1,0 +1,149 @@
+//! `KEY=VALUE` on the command line.
+//!
+//! The values go through the reader of the site file, so they are spelt and checked as there.
+
+use std::collections::BTreeMap;
+
+use bridge_model::replicated::Object;
+use bridge_model::site::{self, SiteErrors};
+use bridge_model::text::Quoted;
+use bridge_model::topology::Kind;
+use serde_json::{Map, Value, json};
+
+use crate::failure::Failure;
+use crate::output::escaped_json;
+
+/// One `KEY=VALUE`.
+#[derive(Clone, Debug)]
+pub(super) struct Assignment {
+    /// The key and those within it: `stormControl`, `broadcast`.
+    path: Vec<String>,
+    /// `None` restores the default.
+    value: Option<Value>,
+}
+
+impl Assignment {
+    /// A key with a value that is taken letter for letter.
+    pub(super) fn new(key: &str, value: &str) -> Self {
+        Self { path: vec![key.to_owned()], value: Some(value.into()) }
+    }
+
+    pub(super) fn parse(text: &str) -> Result<Self, Failure> {
+        let usage = |why: &str| Failure::Usage(format!("{}: {why}", Quoted(text)));
+        let (key, value) = text.split_once('=').ok_or_else(|| usage("expected KEY=VALUE"))?;
+        let label = key.strip_prefix("labels.");
+        let path: Vec<&str> = label.map_or_else(|| key.split('.').collect(), |l| vec!["labels", l]);
+        // Deeper than any key of the site file.
+        if path.len() > 8 || path.contains(&"") {
+            return Err(usage("expected a key such as `admin` or `stormControl.broadcast`"));
+        }
+        let is_free_text = label.is_some() || key == "description";
+        let is_null = matches!(value, "null" | "Null" | "NULL" | "~") && !is_free_text;
+        let value = if value.is_empty() || is_null {
+            None
+        } else if value.starts_with(['[', '{']) && !is_free_text {
+            let why = "expected a list or mapping as in the site file: [a, b] or {key: value}";
+            Some(collection(key, value).ok_or_else(|| usage(why))?)
+        } else {
+            Some(Value::from(value))
+        };
+        Ok(Self { path: path.into_iter().map(str::to_owned).collect(), value })
+    }
+
+    /// The outermost key.
+    pub(super) fn key(&self) -> &str {
+        self.path.first().map_or("", String::as_str)
+    }
+
+    /// The value, if it is a single one.
+    pub(super) fn text(&self) -> Option<&str> {
+        self.value.as_ref()?.as_str()
+    }
+
+    /// Whether it sets the description or labels.
+    pub(super) fn is_metadata(&self) -> bool {
+        matches!(self.key(), "description" | "labels")
+    }
+
+    /// The fields of the API that hold the key.
+    pub(super) fn mask_paths(&self, kind: Kind) -> Vec<String> {
+        let key = match self.path.as_slice() {
+            [key, label] if key == "labels" => return vec![format!("labels.{label}")],
+            [key, ..] => key.as_str(),
+            [] => return Vec::new(),
+        };
+        let section = site::reference().into_iter().filter(|it| it.name == kind.collection());
+        let declared = section.flat_map(|it| it.keys).find(|it| it.name == key);
+        match declared.and_then(|it| it.api_fields) {
+            Some(fields) => fields.iter().copied().map(str::to_owned).collect(),
+            None => vec![key.to_owned()],
+        }
+    }
+
+    /// Makes the change in the object as the site file has it.
+    fn apply(&self, object: &mut Value) {
+        let Some((last, outer)) = self.path.split_last() else { return };
+        let parent = outer
+            .iter()
+            .fold(object, |value, key| mapping(value).entry(key.as_str()).or_insert(Value::Null));
+        match &self.value {
+            None if outer == ["labels"] => mapping(parent).remove(last),
+            // The reader takes null for the default, and still refuses an unknown key.
+            value => mapping(parent).insert(last.clone(), value.clone().unwrap_or_default()),
+        };
+    }
+}
+
+/// The name that stands after the kind or as the first of `arguments`, and the other arguments.
+pub(super) fn split_name<'a>(
+    after_kind: Option<&'a str>,
+    arguments: &'a [String],
+) -> (Option<&'a str>, &'a [String]) {
+    match arguments {
+        [name, rest @ ..] if after_kind.is_none() && !name.contains('=') => (Some(name), rest),
+        all => (after_kind, all),
+    }
+}
+
+/// The object that `keys` describe once the assignments are made. The limits between objects are left to the daemon.
+pub(super) fn object(
+    kind: Kind,
+    mut keys: Value,
+    assignments: &[Assignment],
+) -> Result<Option<Object>, SiteErrors> {
+    for assignment in assignments {
+        assignment.apply(&mut keys);
+    }
+    let section = if kind == Kind::Failover { keys } else { json!([keys]) };
+    let document = json!({ kind.collection(): section });
+    let site = site::parse_objects("arguments", &escaped_json(&document.to_string()))?;
+    Ok(site.all_objects().pop())
+}
+
+/// What is wrong with the keys of the object that is called `name`.
+pub(super) fn mistakes(name: &str, errors: &SiteErrors) -> Failure {
+    let lines = errors.iter().map(|error| format!("{name}: {}\n  {}", error.message, error.help));
+    Failure::Site(lines.collect::<Vec<_>>().join("\n"))
+}
+
+/// The list or mapping in `text`. Labels are read as text, or `1.10` would become `1.1`.
+fn collection(key: &str, text: &str) -> Option<Value> {
+    if key != "labels" {
+        return serde_saphyr::from_str(text).ok();
+    }
+    let labels: BTreeMap<String, Option<String>> = serde_saphyr::from_str(text).ok()?;
+    let labels =
+        labels.into_iter().map(|(key, value)| (key, Value::String(value.unwrap_or_default())));
+    Some(Value::Object(labels.collect()))
+}
+
+/// `value` as a mapping, in place of anything else: `bfd.interval` may follow `bfd: off`.
+fn mapping(value: &mut Value) -> &mut Map<String, Value> {
+    match value {
+        Value::Object(fields) => fields,
+        other => {
+            *other = Map::new().into();
+            mapping(other)
+        }
+    }
+}

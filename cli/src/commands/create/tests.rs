@@ -1,0 +1,73 @@
+use bridge_model::site;
+
+use super::*;
+
+fn texts(arguments: &str) -> Vec<String> {
+    arguments.split_whitespace().map(str::to_owned).collect()
+}
+
+fn objects(document: &str) -> Vec<Object> {
+    site::parse_objects("test", document).unwrap().all_objects()
+}
+
+#[test]
+fn a_name_stands_for_the_keys_that_identify_the_object() {
+    for (kind, name, arguments, expected) in [
+        (Kind::Bridge, Some("010"), "vni=7", "bridges: [{name: '010', vni: 7}]"),
+        (Kind::Bridge, None, "name=web", "bridges: [{name: web}]"),
+        (
+            Kind::VlanLink,
+            Some("gw/10.7"),
+            "bridge=web",
+            "vlanLinks: [{gatewayBridge: gw, vid: 10, innerVid: 7, bridge: web}]",
+        ),
+        (
+            Kind::VlanLink,
+            Some("gw/10,12"),
+            "bridge=b{vid}",
+            "vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: b10}, {gatewayBridge: gw, vid: 12, bridge: b12}]",
+        ),
+        (
+            Kind::StaticMac,
+            Some("web/5254.0000.0001"),
+            "port=p",
+            "staticMacs: [{bridge: web, mac: '52:54:00:00:00:01', port: p}]",
+        ),
+        (Kind::Failover, Some("site"), "multiplier=5", "failover: {multiplier: 5}"),
+    ] {
+        assert_eq!(of_kind(kind, name, &texts(arguments)).unwrap(), objects(expected));
+    }
+}
+
+#[test]
+fn a_mistake_is_named_before_anything_is_sent() {
+    for (kind, name, arguments, words) in [
+        (Kind::Bridge, "web", "name=db", "the name gives `name`"),
+        (Kind::Bridge, "web", "vin=7", "bridges/web: a bridge has no key `vin`"),
+        (Kind::AccessPort, "p1", "", "has no `bridge`"),
+        (Kind::VlanLink, "10", "bridge=web", "expected GATEWAY_BRIDGE/VID"),
+        (Kind::VlanLink, "gw/20-10", "bridge=web", "ascending range"),
+        (Kind::VlanLink, "gw/1-2", "bridge=b{vid*2}", "expected {vid} or {vid+NUMBER}"),
+    ] {
+        let failure = of_kind(kind, Some(name), &texts(arguments)).unwrap_err();
+        assert!(failure.to_string().contains(words), "{failure}");
+    }
+}
+
+#[test]
+fn vlans_get_a_link_each_and_the_bridges_that_are_missing() {
+    let site = "gatewayBridges: [{name: gw}]\nbridges: [{name: vlan11, vni: 5011}]";
+    let site = site::parse("test", site).unwrap();
+    let created =
+        |arguments| vlans(&site, &VlanRange::in_site("10-11", &site).unwrap(), &texts(arguments));
+
+    let expected = "bridges: [{name: vlan10, vni: 5010, labels: {a: b}}]\nvlanLinks:\n\
+        - {gatewayBridge: gw, vid: 10, bridge: vlan10, labels: {a: b}}\n\
+        - {gatewayBridge: gw, vid: 11, bridge: vlan11, labels: {a: b}}";
+    assert_eq!(created("vni={vid+5000} labels.a=b").unwrap(), objects(expected));
+    assert_eq!(created("").unwrap().len(), 3);
+    assert_eq!(created("bridge=one join=true").unwrap().len(), 3);
+    assert!(created("bridge=one vni={vid}").is_err());
+    // The daemon then refuses the second vlan11.
+    assert_eq!(created("vni={vid}").unwrap().len(), 4);
+}

@@ -1,0 +1,195 @@
+//! `sluice delete`: removes objects by name, by file, by label or by VLAN range, all or none.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::io::Write;
+
+use bridge_model::topology::{Failover, Kind, LinkKey, ObjectRef, Selector, Topology, VlanLink};
+use bridge_model::types::Name;
+use proto::v1::DeleteResourceRequest;
+
+use super::batch::{self, Batch};
+use super::confirm::{MANY, confirm, is_attended, listing};
+use super::vlan_range::VlanRange;
+use super::{Document, get};
+use crate::args::Delete;
+use crate::client::Client;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::Output;
+
+/// What is to go.
+#[derive(Debug, Default)]
+struct Doomed {
+    /// Resource names, each with the etag that it has to have; an empty one is not checked.
+    objects: BTreeMap<String, String>,
+    notes: Vec<String>,
+}
+
+impl Doomed {
+    fn add(&mut self, name: &impl ToString) {
+        self.objects.insert(name.to_string(), String::new());
+    }
+}
+
+/// Removes the objects.
+pub(super) async fn run<W: Write>(
+    client: &Client,
+    given: &Delete,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let mut doomed = Doomed::default();
+    let mut default_failover = None;
+    if let Some(path) = &given.file {
+        for object in Document::read_site(path)?.objects()? {
+            doomed.add(&object.reference());
+        }
+        // A site does not hold fail-over timers that are at their defaults.
+        default_failover = Some(Failover::reference().to_string());
+    } else if let Some(lists) = given.vlan_lists() {
+        doomed = vlans(&get::whole_site(client).await?.topology, &lists, given)?;
+    } else if let Some(selector) = &given.selector {
+        doomed = selected(client, &given.kinds().map_err(Failure::Usage)?, selector).await?;
+    } else {
+        for name in given.names().map_err(Failure::Usage)? {
+            named(&name, &mut doomed)?;
+        }
+    }
+    let Doomed { objects, mut notes } = doomed;
+    if let Some(selector) = given.selector.as_ref().filter(|_| objects.is_empty()) {
+        notes.push(format!("no object matches {selector}"));
+    }
+    let is_much = objects.len() >= MANY && objects.len() > given.objects.len();
+    if is_much && !given.yes && !given.dry_run && is_attended() {
+        let names = listing(objects.keys().map(String::as_str));
+        confirm(&format!("This removes {} objects:\n{names}Remove them?", objects.len()))?;
+    }
+    let step = |(name, etag): (String, String)| {
+        let allow_missing = given.allow_missing || Some(&name) == default_failover.as_ref();
+        batch::delete(DeleteResourceRequest { name, etag, allow_missing, ..Default::default() })
+    };
+    let steps = objects.into_iter().map(step).collect();
+    let batch =
+        Batch { task: "delete", steps, notes, request: &given.request, dry_run: given.dry_run };
+    batch.run(client, out).await
+}
+
+/// Adds one object, or the VLAN links of a range.
+fn named(name: &str, doomed: &mut Doomed) -> Result<(), Failure> {
+    let Some(range) = name.strip_prefix("vlanLinks/").and_then(VlanRange::of_links).transpose()?
+    else {
+        doomed.add(&name);
+        return Ok(());
+    };
+    for vid in range.vids.iter() {
+        doomed.add(&ObjectRef::new(Kind::VlanLink, range.link(vid)));
+    }
+    Ok(())
+}
+
+/// The objects that match now. Their etags keep one that is relabelled meanwhile from being removed.
+async fn selected(client: &Client, kinds: &[Kind], selector: &Selector) -> Result<Doomed, Failure> {
+    let mut doomed = Doomed::default();
+    for kind in kinds {
+        let found = get::select(client, *kind, selector).await?.resources;
+        doomed.objects.extend(found.into_iter().map(|resource| (resource.name, resource.etag)));
+    }
+    Ok(doomed)
+}
+
+/// The links of the VLANs that the lists name, or of all without a list.
+fn listed_links<'a>(
+    site: &'a Topology,
+    lists: &[&str],
+    given: &Delete,
+) -> Result<BTreeMap<&'a LinkKey, &'a VlanLink>, Failure> {
+    if lists.is_empty() {
+        return Ok(site.vlan_links.iter().collect());
+    }
+    let mut links = BTreeMap::new();
+    for list in lists {
+        let VlanRange { gateway_bridge, vids: mut missing } = VlanRange::in_site(list, site)?;
+        missing.retain(|vid| {
+            let key = LinkKey { gateway_bridge: gateway_bridge.clone(), vid, inner_vid: None };
+            let found = site.vlan_links.get_key_value(&key);
+            links.extend(found);
+            found.is_none()
+        });
+        if !missing.is_empty() && !given.allow_missing {
+            let message = format!(
+                "gateway bridge {gateway_bridge} has no link for VLAN {missing}; nothing was removed\n  \
+                 add --allow-missing to remove the others"
+            );
+            return Err(Failure::NotFound { message });
+        }
+    }
+    Ok(links)
+}
+
+/// The links of the VLANs, and those of their bridges that nothing else uses.
+fn vlans(site: &Topology, lists: &[&str], given: &Delete) -> Result<Doomed, Failure> {
+    if lists.is_empty() && given.selector.is_none() {
+        return Err(Failure::Usage("expected: sluice delete vlans 100-199".to_owned()));
+    }
+    let selector = given.selector.clone().unwrap_or_default();
+    let mut links = listed_links(site, lists, given)?;
+    links.retain(|key, _| selector.selects(site, &ObjectRef::new(Kind::VlanLink, key)));
+    let mut doomed = Doomed::default();
+    for key in links.keys() {
+        doomed.add(&ObjectRef::new(Kind::VlanLink, key));
+    }
+    let bridges: BTreeSet<&Name> = links.values().map(|link| &link.bridge).collect();
+    let staying = site.vlan_links.values().filter(|link| !links.contains_key(&link.key));
+    let used: BTreeSet<&Name> = staying
+        .map(|link| &link.bridge)
+        .chain(site.access_ports.values().map(|port| &port.bridge))
+        .chain(site.static_macs.keys().map(|key| &key.bridge))
+        .chain(site.tunnels.values().flat_map(|tunnel| &tunnel.bridges))
+        .collect();
+    for bridge in bridges {
+        let object = ObjectRef::new(Kind::Bridge, bridge);
+        if used.contains(bridge) {
+            doomed.notes.push(format!("{object} stays, because other objects refer to it"));
+        } else {
+            doomed.add(&object);
+        }
+    }
+    Ok(doomed)
+}
+
+#[cfg(test)]
+mod tests {
+    use bridge_model::site;
+    use clap::Parser as _;
+
+    use super::*;
+    use crate::args::{Arguments, Command};
+
+    fn removed(arguments: &str) -> Result<String, String> {
+        let site = "gatewayBridges: [{name: gw}]\nbridges: [{name: a}, {name: b}, {name: c}]\n\
+            accessPorts: [{name: p, bridge: b}]\nvlanLinks:\n\
+            - {gatewayBridge: gw, vid: 10, bridge: a, labels: {x: y}}\n- {gatewayBridge: gw, vid: 11, bridge: b}\n\
+            - {gatewayBridge: gw, vid: 20, bridge: c}\n- {gatewayBridge: gw, vid: 21, bridge: c}";
+        let site = site::parse_objects("test", site).unwrap();
+        let arguments = Arguments::parse_from(format!("sluice delete {arguments}").split(' '));
+        let Command::Delete(given) = arguments.command else { panic!("another command") };
+        let doomed = vlans(&site, &given.vlan_lists().unwrap(), &given);
+        let names = |doomed: Doomed| doomed.objects.into_keys().collect::<Vec<_>>().join(" ");
+        doomed.map(names).map_err(|failure| failure.to_string())
+    }
+
+    #[test]
+    fn a_bridge_goes_with_its_vlan_unless_something_else_uses_it() {
+        for (arguments, expected) in [
+            ("vlans 10-11", "bridges/a vlanLinks/gw/10 vlanLinks/gw/11"),
+            ("vlans -l x", "bridges/a vlanLinks/gw/10"),
+            ("vlans 10-11 -l !x", "vlanLinks/gw/11"),
+            ("vlan gw/20", "vlanLinks/gw/20"),
+            ("vlans/20 21 21", "bridges/c vlanLinks/gw/20 vlanLinks/gw/21"),
+            ("vlans 11-19 --allow-missing", "vlanLinks/gw/11"),
+        ] {
+            assert_eq!(removed(arguments).as_deref(), Ok(expected));
+        }
+        assert!(removed("vlans 10-22").unwrap_err().contains("no link for VLAN 12-19,22"));
+        assert!(removed("vlans all").unwrap_err().contains("expected VIDs"));
+    }
+}

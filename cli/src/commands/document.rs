@@ -1,0 +1,37 @@
+//! Files that hold objects of a site.
+
+mod resources;
+
+use std::path::Path;
+
+use bridge_model::replicated::Object;
+use bridge_model::site;
+
+use super::Document;
+use super::check::shown;
+use crate::failure::Failure;
+
+impl Document {
+    /// Reads a site document, or makes one from what `sluice get -o yaml` has printed.
+    pub(super) fn read_site(path: &Path) -> Result<Self, Failure> {
+        let Self { name, text } = Self::read(path)?;
+        match resources::to_site(&text) {
+            None => Ok(Self { name, text }),
+            Some(Ok(text)) => Ok(Self { name: format!("{name} (as a site document)"), text }),
+            Some(Err(why)) => Err(Failure::Site(format!(
+                "{name}: {why}\n  the file has the fields of the API, as `sluice get -o yaml` prints \
+                 them; `sluice get --export` prints the keys of the site file"
+            ))),
+        }
+    }
+
+    /// Its objects, of which there is at least one.
+    pub(super) fn objects(&self) -> Result<Vec<Object>, Failure> {
+        let site = site::parse_objects(&self.name, &self.text);
+        let objects = site.map_err(|errors| Failure::Site(shown(&errors)))?.all_objects();
+        if objects.is_empty() {
+            return Err(Failure::Site(format!("{} holds no object", self.name)));
+        }
+        Ok(objects)
+    }
+}

@@ -1,0 +1,131 @@
+//! What `sluice get -o yaml` and `-o json` print, read back as a site document.
+
+use bridge_model::site;
+use bridge_model::text::Shortened;
+use bridge_model::topology::Topology;
+use proto::v1::Resource;
+use serde::Deserialize as _;
+use serde_json::Value;
+
+/// The site document with the same objects; `None` if `text` is no such output. Statuses and etags are ignored.
+pub(super) fn to_site(text: &str) -> Option<Result<String, String>> {
+    // Spares a large site document a second reading.
+    if !text.contains("resources") && !text.contains("etag") {
+        return None;
+    }
+    // The size of the text bounds these; the limits on depth and aliases stay.
+    let budget = serde_saphyr::budget! {
+        max_events: usize::MAX,
+        max_nodes: usize::MAX,
+        max_documents: usize::MAX,
+    };
+    let options = serde_saphyr::options! { budget: budget };
+    let documents: Vec<Value> = serde_saphyr::from_multiple_with_options(text, options).ok()?;
+    let is_output = |value: &Value| value.get("resources").or(value.get("etag")).is_some();
+    documents.iter().any(is_output).then(|| convert(documents))
+}
+
+fn convert(documents: Vec<Value>) -> Result<String, String> {
+    let mut site = Topology::default();
+    for mut document in documents {
+        let resources = match document.get_mut("resources").map(Value::take) {
+            Some(Value::Array(resources)) => resources,
+            Some(_) => return Err("`resources` is not a list".to_owned()),
+            None => vec![document],
+        };
+        for resource in resources {
+            let name = resource.get("name").and_then(Value::as_str).unwrap_or("an entry");
+            let name = Shortened(name).to_string();
+            add(&mut site, resource).map_err(|why| format!("{name}: {why}"))?;
+        }
+    }
+    // With --prune, `{}` would remove every object, while an empty document is refused.
+    Ok(if site == Topology::default() { String::new() } else { site::to_yaml(&site) })
+}
+
+fn add(site: &mut Topology, mut given: Value) -> Result<(), String> {
+    if let Some(fields) = given.as_object_mut() {
+        fields.retain(|key, _| key != "status" && key != "etag");
+    }
+    let resource = Resource::deserialize(&given).map_err(|error| error.to_string())?;
+    let understood = serde_json::to_value(&resource).map_err(|error| error.to_string())?;
+    if let Some(path) = unknown_field(&given, &understood) {
+        return Err(format!("there is no field `{}`", Shortened(&path)));
+    }
+    let object = proto::resource::read("resource", &resource).map_err(|bad| {
+        format!("{}: {}", bad.field.trim_start_matches("resource."), bad.description)
+    })?;
+    if site.object(&object.reference()).is_some() {
+        return Err("it is listed twice".to_owned());
+    }
+    site.put(object);
+    Ok(())
+}
+
+/// The path of a field that was skipped: the JSON mapping ignores what it does not know, and so every typing error.
+fn unknown_field(given: &Value, understood: &Value) -> Option<String> {
+    match given {
+        Value::Object(fields) => fields.iter().find_map(|(key, value)| match understood.get(key) {
+            Some(known) => unknown_field(value, known).map(|inner| format!("{key}.{inner}")),
+            None => (!value.is_null()).then(|| key.clone()),
+        }),
+        Value::Array(items) => {
+            items.iter().zip(understood.as_array()?).find_map(|(a, b)| unknown_field(a, b))
+        }
+        _ => None,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use proto::v1::ListResourcesResponse;
+
+    use super::*;
+
+    const SITE: &str = "\
+bridges: [{name: '010', vni: 7, ageing: 61, description: \"a\\n b \", labels: {n: '04', y: 'no', z: 'null'}}]
+trunks: [{name: t, gatewayBridge: gw, allowed: [], stormControl: {broadcast: 5}, lldp: false}]
+staticMacs: [{bridge: web, mac: '52:54:00:00:00:01', port: t, vid: 1, addresses: ['fd00::1']}]
+failover: {multiplier: 9}";
+
+    fn listing() -> ListResourcesResponse {
+        let objects = site::parse_objects("test", SITE).unwrap().all_objects();
+        let resources = objects.iter().map(Resource::from).collect();
+        ListResourcesResponse { resources, ..Default::default() }
+    }
+
+    #[test]
+    fn lists_and_single_objects_read_back_in_both_formats() {
+        let list = listing();
+        let singles = list.resources.iter().map(|one| serde_saphyr::to_string(one).unwrap());
+        let expected = site::to_yaml(&site::parse_objects("test", SITE).unwrap());
+        for text in [
+            serde_saphyr::to_string(&list).unwrap(),
+            serde_json::to_string_pretty(&list).unwrap(),
+            singles.collect::<Vec<_>>().join("\n---\n"),
+        ] {
+            assert_eq!(to_site(&text), Some(Ok(expected.clone())), "{text}");
+        }
+    }
+
+    #[test]
+    fn a_site_document_stays_as_it_is_and_an_empty_list_is_empty() {
+        assert_eq!(to_site("bridges: [{name: resources, description: etag}]"), None);
+        assert_eq!(to_site("resources: []\nrevision: '7'"), Some(Ok(String::new())));
+    }
+
+    #[test]
+    fn a_typing_error_is_refused() {
+        let text = serde_saphyr::to_string(&listing()).unwrap();
+        for (wrong, words) in [
+            (text.replace("vni:", "vin:"), "bridges/010: there is no field `bridge.vin`"),
+            (text.replace("ADMIN_STATE_UP", "down"), "ADMIN_STATE_DOWN"),
+            (text.replace("vni: 7", "vni: 99999999"), "bridges/010: bridge.vni: "),
+            (format!("{text}\n---\n{text}"), "it is listed twice"),
+            (format!("{text}\n---\nbridges: []"), "an entry: there is no field `bridges`"),
+        ] {
+            let error = to_site(&wrong).unwrap().unwrap_err();
+            assert!(error.contains(words), "{error}");
+        }
+    }
+}

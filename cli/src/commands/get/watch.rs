@@ -1,0 +1,270 @@
+//! `sluice get --watch`: the objects as they are, then each change of them.
+
+use std::collections::BTreeMap;
+use std::fmt::Write as _;
+use std::io::Write;
+use std::time::Duration;
+
+use bridge_model::text::Escaped;
+use bridge_model::topology::Selector;
+use proto::v1::{ErrorReason, Resource, WatchEvent, WatchRequest};
+use serde::Serialize;
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Code;
+
+use super::{cells_of, headings, metadata_cells, short};
+use crate::client::Client;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::kind::{self, Kind};
+use crate::output::{Format, Output, Report, tell};
+
+/// How often the daemon shows that it is still there.
+const PROGRESS_SECONDS: u8 = 5;
+/// The pause before a watch that has ended is begun again.
+const RETRY: Duration = Duration::from_millis(250);
+
+/// What happened to an object, in the words of kubectl.
+#[derive(Debug, PartialEq, Serialize)]
+struct Change {
+    /// `ADDED`, `MODIFIED` or `DELETED`.
+    r#type: &'static str,
+    revision: String,
+    /// After the change; of a deleted object, before it.
+    resource: Resource,
+}
+
+/// Turns events into changes. An object that gets or loses a selected label is added or deleted.
+#[derive(Debug, Default)]
+pub(super) struct Tracker {
+    /// Only the object of this resource name.
+    name: Option<String>,
+    selector: Selector,
+    known: BTreeMap<String, Resource>,
+    /// A listing that is not complete yet.
+    listed: BTreeMap<String, Resource>,
+}
+
+impl Tracker {
+    pub(super) fn new(name: Option<String>, selector: Selector) -> Self {
+        Self { name, selector, ..Self::default() }
+    }
+
+    /// `None` within a listing, which is compared with what is known only once it is complete.
+    fn take(&mut self, event: WatchEvent) -> Option<Vec<Change>> {
+        let WatchEvent { revision, resource, removed, resync, .. } = event;
+        let Some(resource) = resource else {
+            return Some(if resync { self.end_listing(revision) } else { Vec::new() });
+        };
+        let name = resource.name.clone();
+        let is_wanted = !removed
+            && self.name.as_ref().is_none_or(|wanted| *wanted == name)
+            && self.selector.matches(&resource.labels);
+        let now = is_wanted.then_some(resource);
+        if resync {
+            self.listed.extend(now.map(|resource| (name, resource)));
+            return None;
+        }
+        Some(self.put(&name, now, revision).into_iter().collect())
+    }
+
+    fn end_listing(&mut self, revision: u64) -> Vec<Change> {
+        let listed = std::mem::take(&mut self.listed);
+        let gone = self.known.keys().filter(|name| !listed.contains_key(*name));
+        let mut all: Vec<_> = gone.map(|name| (name.clone(), None)).collect();
+        all.extend(listed.into_iter().map(|(name, resource)| (name, Some(resource))));
+        all.into_iter().filter_map(|(name, now)| self.put(&name, now, revision)).collect()
+    }
+
+    fn put(&mut self, name: &str, now: Option<Resource>, revision: u64) -> Option<Change> {
+        let (r#type, resource) = match now {
+            None => ("DELETED", self.known.remove(name)?),
+            Some(now) => match self.known.insert(name.to_owned(), now.clone()) {
+                None => ("ADDED", now),
+                Some(before) if before == now => return None,
+                Some(_) => ("MODIFIED", now),
+            },
+        };
+        Some(Change { r#type, revision: revision.to_string(), resource })
+    }
+}
+
+/// Runs until it is interrupted, its reader has left, or the daemon stays away for `--timeout`.
+pub(super) async fn run<W: Write>(
+    client: &Client,
+    kind: Kind,
+    tracker: Tracker,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let mut watch = Watch { client, kind, tracker, widths: Vec::new(), heard: None };
+    loop {
+        let Err(failure) = watch.follow(out).await else { return Ok(Exit::Ok) };
+        let is_recent = watch.heard.is_some_and(|heard| heard.elapsed() < client.limit());
+        if !is_recent || !is_passing(&failure) {
+            return Err(failure);
+        }
+        sleep(RETRY).await;
+    }
+}
+
+/// Whether a new watch may work: the daemon restarts, or ends a watch that is old or far behind.
+fn is_passing(failure: &Failure) -> bool {
+    match (failure, failure.reason()) {
+        (_, Some(reason)) => {
+            matches!(reason, ErrorReason::Stopping | ErrorReason::RevisionCompacted)
+        }
+        (Failure::Api { status, .. }, None) => matches!(
+            status.code(),
+            Code::Unavailable | Code::Unknown | Code::Cancelled | Code::Internal
+        ),
+        (failure, None) => matches!(failure, Failure::Incomplete { .. }),
+    }
+}
+
+struct Watch<'a> {
+    client: &'a Client,
+    kind: Kind,
+    tracker: Tracker,
+    /// Of the columns so far; empty before the headings.
+    widths: Vec<usize>,
+    /// When the last stream that had worked ended.
+    heard: Option<Instant>,
+}
+
+impl Watch<'_> {
+    /// Follows one stream, which begins with a listing. `Ok` if nobody reads the output any more.
+    async fn follow<W: Write>(&mut self, out: &mut Output<W>) -> Result<(), Failure> {
+        let request = WatchRequest {
+            start_revision: 0,
+            kinds: vec![kind::resource_kind(self.kind).into()],
+            progress: Some(pbjson_types::Duration { seconds: PROGRESS_SECONDS.into(), nanos: 0 }),
+        };
+        let task = format!("watch {}", self.kind.collection());
+        let mut config = self.client.config();
+        let mut stream = self.client.call(&task, config.watch(request)).await?;
+        if self.heard.is_some() {
+            tell("note: the watch was interrupted; changes of that time are shown by their result");
+        }
+        self.tracker.listed.clear();
+        let patience = Duration::from_secs(PROGRESS_SECONDS.into()) + self.client.limit();
+        let mut has_worked = false;
+        let failure = loop {
+            let event = match timeout(patience, stream.message()).await {
+                Ok(Ok(Some(event))) => event,
+                Ok(Ok(None)) => break Failure::Incomplete { what: "the watch" },
+                Ok(Err(status)) => break Failure::Api { task, status: status.into() },
+                Err(_) => break self.client.late(&task),
+            };
+            let Some(changes) = self.tracker.take(event) else { continue };
+            has_worked = true;
+            self.show(&changes, out)?;
+            if out.is_closed() {
+                return Ok(());
+            }
+        };
+        if has_worked {
+            self.heard = Some(Instant::now());
+        }
+        Err(failure)
+    }
+
+    fn show<W: Write>(&mut self, changes: &[Change], out: &mut Output<W>) -> Result<(), Failure> {
+        if out.format.is_text() {
+            let text = self.lines(changes, out.format);
+            return out.raw(&text);
+        }
+        for change in changes {
+            if out.format == Format::Yaml {
+                out.raw("---\n")?;
+            }
+            let names = vec![change.resource.name.clone()];
+            out.report(&Report { value: change, names, text: String::new() })?;
+        }
+        Ok(())
+    }
+
+    /// Rows of a table whose earlier rows are printed already, so a column can only grow.
+    fn lines(&mut self, changes: &[Change], format: Format) -> String {
+        let mut columns = [["EVENT", "REVISION"].as_slice(), headings(self.kind)].concat();
+        if format == Format::Wide {
+            columns.extend(["DESCRIPTION", "LABELS"]);
+        }
+        let mut rows: Vec<Vec<String>> = Vec::new();
+        if self.widths.is_empty() {
+            self.widths = vec![0; columns.len()];
+            self.widths[0] = "MODIFIED".len();
+            rows.push(columns.iter().copied().map(str::to_owned).collect());
+        }
+        for Change { r#type, revision, resource } in changes {
+            let name = short(&resource.name).to_owned();
+            let mut cells = vec![(*r#type).to_owned(), revision.clone(), name];
+            cells.extend(resource.spec.iter().flat_map(|spec| cells_of(spec, None)));
+            cells.extend(metadata_cells(resource));
+            cells.resize(columns.len(), String::new());
+            let shown = |cell: &str| Escaped(if cell.is_empty() { "-" } else { cell }).to_string();
+            rows.push(cells.iter().map(|cell| shown(cell)).collect());
+        }
+        for row in &rows {
+            for (width, cell) in self.widths.iter_mut().zip(row) {
+                *width = cell.chars().count().max(*width);
+            }
+        }
+        let mut text = String::new();
+        for row in rows {
+            let mut line = String::new();
+            for ((cell, width), heading) in row.iter().zip(&self.widths).zip(&columns) {
+                // It is a part of the status, which events do not carry.
+                if *heading != "EFFECTIVE MTU" {
+                    _ = write!(line, "{cell:width$}   ");
+                }
+            }
+            _ = writeln!(text, "{}", line.trim_end());
+        }
+        text
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn event(name: &str, env: &str) -> WatchEvent {
+        let labels = [("env".to_owned(), env.to_owned())].into();
+        let resource = Some(Resource { name: name.to_owned(), labels, ..Resource::default() });
+        WatchEvent { resource, ..WatchEvent::default() }
+    }
+
+    fn told(tracker: &mut Tracker, events: Vec<WatchEvent>) -> String {
+        let changes = events.into_iter().filter_map(|event| tracker.take(event)).flatten();
+        let changes = changes.map(|change| format!("{} {}", change.r#type, change.resource.name));
+        changes.collect::<Vec<_>>().join(", ")
+    }
+
+    fn listing(objects: &[(&str, &str)]) -> Vec<WatchEvent> {
+        let events = objects.iter().map(|(name, env)| event(name, env));
+        let all = events.chain([WatchEvent::default()]);
+        all.map(|event| WatchEvent { resync: true, ..event }).collect()
+    }
+
+    #[test]
+    fn an_object_comes_and_goes_with_its_label() {
+        let mut tracker = Tracker::new(None, "env!=test".parse().unwrap());
+        assert_eq!(told(&mut tracker, listing(&[("a", "prod"), ("b", "test")])), "ADDED a");
+
+        let removed = |name| WatchEvent { removed: true, ..event(name, "") };
+        let events =
+            vec![event("b", "x"), event("b", "y"), event("a", "test"), removed("a"), removed("b")];
+
+        assert_eq!(told(&mut tracker, events), "ADDED b, MODIFIED b, DELETED a, DELETED b");
+    }
+
+    #[test]
+    fn a_second_listing_shows_only_what_differs() {
+        let mut tracker = Tracker::default();
+        told(&mut tracker, listing(&[("a", "1"), ("b", "1"), ("c", "1")]));
+
+        let again = listing(&[("b", "1"), ("c", "2"), ("d", "1")]);
+
+        assert_eq!(told(&mut tracker, again), "DELETED a, MODIFIED c, ADDED d");
+    }
+}

@@ -1,0 +1,69 @@
+//! VLANs as the command line names them: `100-199`, or `gw/10,20-30` with their gateway bridge.
+
+use bridge_model::text::{AllowedVlans, Quoted};
+use bridge_model::topology::{LinkKey, Topology, VlanSet};
+use bridge_model::types::{Name, VlanId};
+
+use crate::failure::Failure;
+
+/// Some VIDs of one gateway bridge.
+#[derive(Debug)]
+pub(super) struct VlanRange {
+    pub(super) gateway_bridge: Name,
+    pub(super) vids: VlanSet,
+}
+
+impl VlanRange {
+    /// The gateway bridge may be left out if the site has only one.
+    pub(super) fn in_site(text: &str, site: &Topology) -> Result<Self, Failure> {
+        if let Some((gateway_bridge, list)) = text.split_once('/') {
+            return Ok(Self { gateway_bridge: existing(gateway_bridge, site)?, vids: vids(list)? });
+        }
+        let vids = vids(text)?;
+        let all: Vec<&Name> = site.gateway_bridges.keys().collect();
+        match all.as_slice() {
+            [only] => Ok(Self { gateway_bridge: (*only).clone(), vids }),
+            [first, ..] => Err(Failure::Usage(format!(
+                "the site has {} gateway bridges: name one, as in {first}/{vids}",
+                all.len()
+            ))),
+            [] => Err(Failure::NotFound {
+                message: "the site has no gateway bridge\n  \
+                          create one with `sluice create gatewayBridge gw`"
+                    .to_owned(),
+            }),
+        }
+    }
+
+    /// The range in the name of VLAN links, such as `gw/100-199`; `None` if it is the name of one link.
+    pub(super) fn of_links(name: &str) -> Option<Result<Self, Failure>> {
+        let (gateway, list) = name.split_once('/').filter(|(_, list)| list.contains([',', '-']))?;
+        let gateway = gateway.parse::<Name>().map_err(|why| Failure::Usage(why.to_string()));
+        Some(gateway.and_then(|gateway_bridge| Ok(Self { gateway_bridge, vids: vids(list)? })))
+    }
+
+    /// The link of one of its VIDs.
+    pub(super) fn link(&self, vid: VlanId) -> LinkKey {
+        LinkKey { gateway_bridge: self.gateway_bridge.clone(), vid, inner_vid: None }
+    }
+}
+
+/// The gateway bridge of this name.
+pub(super) fn existing(name: &str, site: &Topology) -> Result<Name, Failure> {
+    let found = site.gateway_bridges.get(name).map(|gateway| gateway.name.clone());
+    found.ok_or_else(|| Failure::NotFound {
+        message: format!(
+            "the site has no gateway bridge {}\n  see `sluice get gatewayBridges`",
+            Quoted(name)
+        ),
+    })
+}
+
+/// A list of one or more VIDs.
+pub(super) fn vids(list: &str) -> Result<VlanSet, Failure> {
+    match list.parse::<AllowedVlans>() {
+        Ok(AllowedVlans::Only(vids)) if !vids.is_empty() => Ok(vids),
+        Err(why) if !list.trim().is_empty() => Err(Failure::Usage(why.to_string())),
+        _ => Err(Failure::Usage(format!("{}: expected VIDs such as 10,20-30", Quoted(list)))),
+    }
+}
