@@ -51,6 +51,7 @@ OPERATE = {
     "operate_web": ("chromium", "chromium-driver", "libnss3-tools", "fonts-dejavu-core", "python3-venv"),
     "operate_top": ("tmux",),
     "operate_capture": (),
+    "operate_change": ("lldpd", "iputils-ping"),
 }
 PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE)}
 # Only when they are named.
