@@ -47,9 +47,9 @@ impl Source {
     async fn poll(&mut self, request: &ListEventsRequest) -> Result<ListEventsResponse, Failure> {
         let page = if self.cursor.is_empty() {
             let newest = newest(&self.client, request).await?;
-            // Without `--since`, what was lost before now is no hole in what follows.
+            // Without `--since`, what is left out before now is no hole, unless the host answers late.
             let is_wanted = request.filter.as_ref().is_some_and(|filter| filter.since.is_some());
-            if is_wanted {
+            if is_wanted || self.is_lost {
                 newest
             } else {
                 ListEventsResponse { missed: Vec::new(), omitted: 0, ..newest }
