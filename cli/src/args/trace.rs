@@ -17,6 +17,9 @@ pub(crate) struct Trace {
     /// Where the frame arrives: a trunk, access port, LAG or interface; `@gw-b` is a tunnel, `%up0` an underlay link
     #[arg(long = "in", visible_alias = "port", value_parser = ingress, value_name = "[HOST/]PORT")]
     pub(crate) ingress: Ingress,
+    /// The member of the cluster on which the frame arrives [default: the one that has the port]
+    #[arg(long, value_name = "NAME", value_parser = super::hosts::member)]
+    pub(crate) host: Option<String>,
     /// With a tunnel as --in: the VNI with which the peer encapsulates the frame
     #[arg(long, value_parser = vni)]
     pub(crate) vni: Option<u32>,

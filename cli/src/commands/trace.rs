@@ -29,7 +29,7 @@ pub(super) async fn run<W: Write>(
     given: &Trace,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let first = begin(client, given.ingress.host.as_deref(), request(given)?).await?;
+    let first = begin(client, first_host(given)?, request(given)?).await?;
     let mut hops = vec![Hop::first(first)];
     let mut done = 0;
     while !given.no_follow && done < hops.len() {
@@ -50,6 +50,16 @@ pub(super) async fn run<W: Write>(
     let style = text::Style { colour: out.colour, is_wide: out.format == Format::Wide };
     out.report(&Report { value: &journey, names, text: text::of(&journey, style) })?;
     Ok(journey.verdict.exit())
+}
+
+/// The host that `--in` or `--host` names.
+fn first_host(given: &Trace) -> Result<Option<&str>, Failure> {
+    match (given.ingress.host.as_deref(), given.host.as_deref()) {
+        (Some(one), Some(other)) if one != other => {
+            Err(Failure::Usage(format!("--in names {one} and --host {other}: give one of them")))
+        }
+        (one, other) => Ok(one.or(other)),
+    }
 }
 
 fn request(given: &Trace) -> Result<TraceFrameRequest, Failure> {

@@ -37,6 +37,7 @@ fn dropped(host: &str) -> FrameTrace {
         why: "VLAN 300 has no VLAN link.".to_owned(),
         fix: "Link it.".to_owned(),
         frames: 1204,
+        vlan: Some(UnknownVlan { vid: 300, frames: 1200, stacked: false }),
         frames_per_second: 20.0,
         last_summary: "52:54:00:00:00:01 > ff:ff:ff:ff:ff:ff vlan 300 ARP".to_owned(),
         last_age: Some(pbjson_types::Duration { seconds: 2, nanos: 0 }),
@@ -123,6 +124,7 @@ fn the_verdict_is_that_of_the_last_host() {
         ("--in lost-there --no-follow", 0, "forwarded: 1 copy, to host gw-b"),
         ("--in to-gw-c", 6, "incomplete"),
         ("--in p2", 0, "forwarded: 1 copy, to accessPorts/p2 on gw-b"),
+        ("--in floods --host gw-b", 11, "dropped: vlan_unknown on gw-b"),
         ("--in gw-b/t0", 11, "dropped: vlan_unknown on gw-b"),
     ] {
         let outcome = daemon.run(&["trace"].into_iter().chain(line.split(' ')).collect::<Vec<_>>());
@@ -158,6 +160,7 @@ fn a_frame_that_cannot_be_read_is_not_traced() {
     for (arguments, code) in [
         (&["--hex", "ff", "--vlan", "1"][..], 2),
         (&["--hex", "fff"], 2),
+        (&["--pcap", "/"], 5),
         (&["--src-ip", "10.0.0.1"], 2),
         (&["--pcap", "/no/such.pcap#2"], 3),
         (&["--pcap", text.to_str().unwrap()], 5),

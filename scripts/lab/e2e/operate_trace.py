@@ -203,6 +203,8 @@ def _dropped(report: Report, site: Site, trunk: str) -> None:
         journey = _compare(report, site, f"{reason} on {host}", port, frame, "dropped")
         drops = [(hop["host"], drop["reason"]) for hop in journey.get("hops", []) for drop in hop["trace"]["drops"]]
         report.check("for that reason", drops == [(host, reason)], drops)
+    fix = site.trace("--in", standby, "--vlan", 10)[1]["hops"][0]["trace"]["drops"][0]["fix"]
+    report.check("FIX of the standby trunk names the one that forwards", f"--in {HOSTS[trunk]}/{trunk} " in fix, fix)
     site.gateways[A].cli("fdb", "add", STRANGER, "--bridge", "web", "--port", "b3")
     site.gateways[A].wait_programmed()
     journey = _compare(report, site, "a frame that only the far host drops", "a1",
@@ -253,7 +255,7 @@ def _advice(report: Report, site: Site) -> None:
     arguments = ("--in", "t0", "--vlan", "300", "--src", SERVER)
     report.block(gateway.cli("trace", *arguments, check=False).stdout)
     drop = site.trace(*arguments)[1]["hops"][0]["trace"]["drops"][0]
-    report.check("SEEN has the real frame of VLAN 300", drop["frames"] == "1" and "vlan 300" in drop["lastSummary"], drop)
+    report.check("SEEN has the real frame of VLAN 300", drop["vlan"]["frames"] == "1" and "vlan 300" in drop["lastSummary"], drop)
     gateway.cli("create", "bridges/lab")
     for command in drop["fix"].split("`")[1::2]:
         gateway.cli(*command.replace("BRIDGE", "lab").split()[1:])

@@ -56,6 +56,10 @@ impl Record {
 /// The frame. What the capture has cut off becomes zeros, so that the frame keeps its length.
 pub(super) fn frame(captured: &Captured) -> Result<Vec<u8>, Failure> {
     let Captured { path, number } = captured;
+    if path.is_dir() {
+        let message = format!("{} is a directory: name a capture file in it", path.display());
+        return Err(Failure::CaptureFile(message));
+    }
     let unreadable = |source| Failure::Read { path: path.clone(), source };
     let mut input: Box<dyn Read> = if path == Path::new("-") {
         Box::new(io::stdin())

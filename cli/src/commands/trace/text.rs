@@ -175,7 +175,9 @@ fn seen(drop: &TraceDrop) -> String {
     }
     let frames = if drop.frames == 1 { "frame" } else { "frames" };
     let (count, now) = (grouped(drop.frames), rate(drop.frames_per_second));
-    let mut text = format!("{count} {frames} dropped as {reason} on {port}, {now} now");
+    let vlan = drop.vlan.map(|vlan| format!(" ({} in VLAN {})", grouped(vlan.frames), vlan.vid));
+    let vlan = vlan.unwrap_or_default();
+    let mut text = format!("{count} {frames} dropped as {reason} on {port}{vlan}, {now} now");
     if !drop.last_summary.is_empty() {
         _ = write!(text, "; {} ago: {}", span(drop.last_age.as_ref()), drop.last_summary);
     }

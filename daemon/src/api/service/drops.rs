@@ -56,7 +56,11 @@ fn drop_line(
 }
 
 /// The VLANs of which `trunk` has dropped frames as `vlan_unknown`, most frames first.
-fn unknown_vlans(shared: &Shared, site: &SiteView, trunk: &Name) -> Vec<v1::UnknownVlan> {
+pub(super) fn unknown_vlans(
+    shared: &Shared,
+    site: &SiteView,
+    trunk: &Name,
+) -> Vec<v1::UnknownVlan> {
     let Some(block) = site.slots.find_trunk(trunk) else { return Vec::new() };
     let gateway = site.topology.trunks.get(trunk).map(|trunk| &trunk.gateway_bridge);
     let links = gateway.into_iter().flat_map(|gateway| site.topology.links_of(gateway));

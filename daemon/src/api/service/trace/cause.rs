@@ -11,6 +11,7 @@ use bridge_model::types::{Name, Tpid, VlanId};
 use fwd::counters::PortSlot;
 use fwd::trace::{Step, Way};
 use wire::ethernet::{HEADER_LEN, MAX_TAGS};
+use wire::inner::InnerIp;
 
 use super::case::{Case, tags};
 
@@ -223,15 +224,24 @@ fn standby(case: &Case<'_>, loss: &Loss) -> Option<Cause> {
     let vid = vlan(case, trunk)?;
     let mut siblings = case.site.ports.iter().filter(|other| other.bridge == *gateway);
     let sibling = siblings.find(|other| other.name != trunk.name && other.forwarding.contains(vid));
-    let active = if let Some(sibling) = sibling {
-        format!("{} of this host", sibling.object())
+    let (host, active) = if let Some(sibling) = sibling {
+        (&case.site.view.host, &sibling.name)
     } else {
         let host = forwarder(case, gateway, vid).filter(|host| **host != case.site.view.host)?;
-        format!("host {host}")
+        let is_there = |other: &&TrunkPort| {
+            let mut links = topology.links_of_trunk(other).iter();
+            other.gateway_bridge == *gateway
+                && other.allows(vid)
+                && links.any(|it| it.host == *host)
+        };
+        (host, &topology.trunks.values().find(is_there)?.name)
     };
     Some(Cause {
-        why: format!("{port} stands by: {active} forwards VLAN {vid} of gateway bridge {gateway}."),
-        fix: format!("Nothing, if the switch sends VLAN {vid} there too: trace the frame there."),
+        why: format!("{port} stands by: {host} forwards VLAN {vid} on another trunk."),
+        fix: format!(
+            "Nothing, if the switch sends the VLAN there too: see `sluice trace --in \
+             {host}/{active} --vlan {vid}`."
+        ),
     })
 }
 
@@ -304,10 +314,15 @@ fn too_long(case: &Case<'_>, loss: &Loss) -> Option<Cause> {
     }
     let peer = case.peer(way)?;
     let fits = usize::from(peer.max_frame()).saturating_sub(HEADER_LEN);
+    let whole = if InnerIp::of(case.inner()).is_some_and(|ip| ip.dont_fragment) {
+        "IPv6, and IPv4 with DF, are not fragmented."
+    } else {
+        "The zone's `fragmentation` does not cover this frame."
+    };
     Some(Cause {
         why: format!(
             "The packet has {size} bytes, and the tunnel to {} carries {fits}, on an underlay MTU \
-             of {}. The zone's `fragmentation` does not cover this frame.",
+             of {}. {whole}",
             peer.name, peer.mtu
         ),
         fix: format!("Raise the MTU of the underlay, or lower that of the end hosts to {fits}."),

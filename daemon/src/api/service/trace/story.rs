@@ -17,6 +17,8 @@ use wire::text::describe;
 use super::case::{Case, tags};
 use super::cause::{self, Loss};
 use super::outer::Outer;
+use crate::api::service::counters::since_clear;
+use crate::api::service::drops::unknown_vlans;
 use crate::state::clock::duration;
 
 /// How many copies carry their bytes: so many to hosts, and so many others.
@@ -48,7 +50,7 @@ pub(super) fn tell(case: &Case<'_>) -> v1::FrameTrace {
         ending = Ending::Dropped;
     }
     losses.truncate(DROPS_MAX);
-    let counts = if losses.is_empty() { Snapshot::default() } else { case.shared.reading().total };
+    let counts = if losses.is_empty() { Snapshot::default() } else { since_clear(case.shared) };
     v1::FrameTrace {
         host: case.site.view.host.to_string(),
         revision: case.site.revision.0,
@@ -336,5 +338,15 @@ fn explained(case: &Case<'_>, loss: &Loss, counts: &Snapshot) -> v1::TraceDrop {
         frames_per_second: rate(case, port, reason),
         last_summary: last_summary.unwrap_or_default(),
         last_age,
+        vlan: unknown_vlan(case, loss),
     }
+}
+
+/// The drops in the frame's own VLAN: a trunk may have several unknown ones.
+fn unknown_vlan(case: &Case<'_>, loss: &Loss) -> Option<v1::UnknownVlan> {
+    let trunk = case.trunk(loss.port).filter(|_| loss.reason == DropReason::VlanUnknown)?;
+    let vid = case.header()?.outer_vid_raw().filter(|vid| *vid != 0)?.into();
+    let counted = unknown_vlans(case.shared, case.site, &trunk.name);
+    let none = v1::UnknownVlan { vid, ..Default::default() };
+    Some(counted.into_iter().find(|vlan| vlan.vid == vid).unwrap_or(none))
 }
