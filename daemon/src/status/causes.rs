@@ -243,7 +243,9 @@ impl<'a> Blame<'a> {
         for gateway in cluster.waiting.iter().map(|waiting| &waiting.gateway) {
             let own = || {
                 let trunks = site.ports.iter().filter(|port| port.kind == Kind::Trunk);
-                trunks.filter(|trunk| trunk.bridge == *gateway).find_map(|trunk| self.port(trunk))
+                let mut trunks = trunks.filter(|trunk| trunk.bridge == *gateway);
+                // A gateway without an underlay gives up its trunks.
+                trunks.find_map(|trunk| self.port(trunk)).or_else(|| self.underlay())
             };
             let all = cluster.waiting.iter().filter(|waiting| waiting.gateway == *gateway);
             let cause = first_if_all(all.map(|waiting| {

@@ -178,4 +178,4 @@ def _dead_members(site: Site) -> None:
     site.check_one_finding(_FIRST, "NO_LEADER host", "LEASE_LOST", "MEMBER_SILENT")
     done = site.show(COMPUTE, "status", "--all-hosts")
     report.check("without a leader, the hosts that are left still answer",
-                 done.returncode == _UNAVAILABLE and done.stdout.count("[NO_LEADER]") == len(_HOSTS) - 1, done)
+                 done.returncode == _UNAVAILABLE and done.stdout.count("[LEASE_LOST]") == len(_HOSTS) - 1, done)

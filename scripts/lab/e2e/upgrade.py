@@ -190,6 +190,13 @@ class Upgrade:
         self.report.check("the old release reads the site file that the new one wrote",
                           is_written and done.returncode in _ANSWERED and " is valid: " in done.stdout, done)
 
+    def check_other_hosts(self, new: str, old: str) -> None:
+        """The old release neither relays nor is taken for the host that was asked for."""
+        for through, host in ((new, old), (old, new)):
+            done = self.new.ask(self.pair.gateways[through].socket, "status", "--host", host)
+            self.report.check(f"`status --host {host}` on {through} says that the old release is in the way",
+                              done.returncode == _CONFLICT and "release 0.1.0" in done.stderr and not done.stdout, done)
+
     def use_features(self) -> None:
         self.report.title("All members run the new release")
         for feature, document in _FEATURES.items():
@@ -246,6 +253,7 @@ def run(report: Report) -> None:
         upgrade.check_healthy()
 
         upgrade.replace(second, new)
+        upgrade.check_other_hosts(second, first)
         pair.gateways[second].cli("cluster", "transfer-leader", first)
         upgrade.check_refused(second, first, WITNESS, COMPUTE)
         upgrade.replace(WITNESS, new)

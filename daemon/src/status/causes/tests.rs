@@ -202,6 +202,8 @@ fn a_trunk_explains_the_vlans_that_wait_for_it_and_no_others() {
         own().waiting(&[], &["gw-b"]).check(&[&[cause], &[waiting]]);
     }
     own().check(&[&["LINK_DOWN trunks/t2"], &[waiting]]);
+    own().check(&[&["LINK_DOWN %up0"], &[waiting]]);
+    own().check(&[&["LINK_DOWN %up0", waiting], &["LINK_DOWN %up1:40"]]);
 }
 
 #[test]
