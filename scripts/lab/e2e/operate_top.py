@@ -14,7 +14,7 @@ import subprocess
 import tarfile
 import threading
 
-from .. import netns
+from .. import netns, timers
 from ..gateway import Gateway
 from ..netns import PATIENCE, Lab, inside, wait_until
 from ..report import Report
@@ -87,8 +87,12 @@ def _start_traffic(trio: Trio) -> None:
 
 def run(report: Report) -> None:
     report.title("sluice top, in a terminal")
-    with Trio(report) as trio:
+    with Trio(report, formed=False) as trio:
         gateway = trio.gateways[A]
+        if timers.FAILOVER:
+            gateway.apply(json.dumps({"failover": timers.FAILOVER}))
+        trio.site = trio.site.replace("kind: vxlan", "kind: vxlan, bfd: {interval: 1s, multiplier: 5}")
+        trio.form()
         gateway.apply(json.dumps({"vlanLinks": [{"gatewayBridge": "gw", "vid": LINKED, "bridge": "web"}]}))
         _start_traffic(trio)
         terminal = Terminal(trio.lab, gateway)
