@@ -12,6 +12,9 @@ use tempfile::TempDir;
 use crate::server::{Daemon, Mood};
 use crate::sluice::{Outcome, command, finish};
 
+/// Brings a planted word to the length of a token.
+const PADDING: &str = "0123456789abcdefghijklmnopqrstuvwxy";
+
 /// A host's files, with a secret in every place where one is kept or may have been pasted.
 struct Host {
     folder: TempDir,
@@ -23,8 +26,9 @@ impl Host {
         let key = rcgen::KeyPair::generate().unwrap().serialize_pem();
         let host = Self { folder: tempfile::tempdir().unwrap(), key };
         let (root, key) = (host.folder.path().display(), &host.key);
-        let node =
-            format!("site = '{root}/site.yaml'\nstate = '{root}/state'\n# sluice1.PLANTED1\n");
+        let node = format!(
+            "site = '{root}/site.yaml'\nstate = '{root}/state'\n# sluice1.PLANTED1{PADDING}\n"
+        );
         let utf_16 = node.encode_utf16().flat_map(u16::to_le_bytes);
         fs::write(
             host.path("sluice.toml"),
@@ -36,7 +40,10 @@ impl Host {
             ("state/cluster/tls/member.key", key),
             ("state/cluster/tls/other.key", "PLANTED3"),
             ("state/cluster/store/cluster.redb", "PLANTED4"),
-            ("state/cluster/audit.log", "{\"who\":\"sluice-api1.PLANTED5\"}\n"),
+            (
+                "state/cluster/audit.log",
+                &format!("{{\"who\":\"sluice-api1.PLANTED5{PADDING}\"}}\n"),
+            ),
             ("sluiced.log", &format!("started\n{key}authorization: Bearer PLANTED6\nstopped\n")),
             ("token", "PLANTED7"),
         ] {

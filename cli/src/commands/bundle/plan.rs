@@ -32,6 +32,7 @@ const QUESTIONS: &[(&str, &str)] = &[
     ("events.json", "events --limit 5000 -o json"),
     ("ports.json", "ports --vlans -o json"),
     ("interfaces.json", "ports --interfaces -o json"),
+    ("lags.json", "lags -o json"),
     ("lldp.json", "ports --neighbors -o json"),
     ("tunnels.json", "tunnels -o json"),
     ("underlay.json", "underlay -o json"),

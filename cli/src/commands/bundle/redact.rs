@@ -6,6 +6,8 @@ const MARK: &str = "[redacted]";
 
 /// How API tokens and join tokens begin.
 const TOKEN_PREFIXES: [&str; 2] = ["sluice-api1.", "sluice1."];
+/// No token is shorter after its prefix. The host `sluice1.example.com` is none.
+const TOKEN_LEN_MIN: usize = 24;
 /// The value after one of these and `=` or `:` is a secret.
 const SECRET_WORDS: [&str; 6] = ["password", "passwd", "passphrase", "secret", "api_key", "apikey"];
 /// The word after one of these is a secret.
@@ -30,7 +32,9 @@ pub(super) fn secrets(text: &str) -> Redacted {
     let mut found = pem_blocks(&lower);
     for prefix in TOKEN_PREFIXES {
         let is_base64 = |c: char| c.is_ascii_alphanumeric() || "-_".contains(c);
-        found.extend(after(&lower, prefix, |rest| Some(0..run_len(rest, is_base64))));
+        let token =
+            |rest: &str| Some(0..run_len(rest, is_base64)).filter(|run| run.len() >= TOKEN_LEN_MIN);
+        found.extend(after(&lower, prefix, token));
     }
     for lead in SECRET_LEADS {
         found.extend(after(&lower, lead, |rest| Some(value(rest))));
@@ -134,10 +138,13 @@ mod tests {
     #[test]
     fn secrets_go_and_the_text_around_them_stays() {
         for (text, expected) in [
-            ("join sluice1.AbC-_9 now", "join sluice1.[redacted] now"),
-            (r#"{"a": "sluice-api1.AbC"}"#, r#"{"a": "sluice-api1.[redacted]"}"#),
+            ("join sluice1.AbC-_9AbC-_9AbC-_9AbC-_9 now", "join sluice1.[redacted] now"),
+            (
+                r#"{"a": "sluice-api1.AbCdAbCdAbCdAbCdAbCdAbCd"}"#,
+                r#"{"a": "sluice-api1.[redacted]"}"#,
+            ),
             ("Authorization: Bearer eyJ.x=\nnext", "Authorization: Bearer [redacted]\nnext"),
-            ("Bearer sluice-api1.AbC", "Bearer [redacted]"),
+            ("Bearer sluice-api1.AbCdAbCdAbCdAbCdAbCdAbCd", "Bearer [redacted]"),
             ("ro iscsi_password=a,b quiet", "ro iscsi_password=[redacted] quiet"),
             ("# Secret = 'zwei Wörter' é", "# Secret = '[redacted]' é"),
             (r#"{"password": "a\"b c"}"#, r#"{"password": "[redacted]"}"#),
@@ -158,8 +165,12 @@ mod tests {
 
     #[test]
     fn talk_of_secrets_is_none() {
-        for text in ["create a token: no leader", "the secret is wrong", "\"a\": \"password:\",\n"]
-        {
+        for text in [
+            "sluice1.example.com",
+            "create a token: no leader",
+            "the secret is wrong",
+            "\"a\": \"password:\",\n",
+        ] {
             assert_eq!(secrets(text).text, text);
         }
     }
@@ -169,7 +180,7 @@ mod tests {
         let pieces = ["-----BEGIN", "-----END", "sluice1.", "secret=", "bearer ", "\\", "\"", "é"];
         for number in 0..pieces.len().pow(4) {
             let piece = |place| pieces[number / pieces.len().pow(place) % pieces.len()];
-            let text = [0, 1, 2, 3].map(piece).concat() + " sluice1.HIDDEN";
+            let text = [0, 1, 2, 3].map(piece).concat() + " sluice1.HIDDEN_HIDDEN_HIDDEN_HIDDEN";
 
             assert!(!secrets(&text).text.contains("HIDDEN"), "{text}");
         }
