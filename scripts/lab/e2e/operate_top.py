@@ -255,6 +255,12 @@ def _bundle(report: Report, trio: Trio) -> None:
     files = check("a viewer gets the daemon's state from afar", path, asked)
     report.check("and no file of the machine that it runs on", not any(name.startswith(("files", "host")) for name in files))
 
+    trio.add_witness()
+    path = trio.lab.path("witness.tar.gz")
+    said = netns.run(os.environ["SLUICE"], "--endpoints", f"unix:{trio.witness.socket}", "support-bundle", path, timeout=120)
+    check("a witness gives the cluster and the site", path, {"daemon/cluster.json": C, "daemon/site.yaml": "pasted"})
+    report.check("and is asked nothing that it cannot answer", "daemon/" not in said.stdout, said.stdout)
+
     gateway.kill()
     path = trio.lab.path("down.tar.gz")
     with open(path, "wb") as file:

@@ -121,7 +121,8 @@ fn run(command: &mut Command, limit: Duration) -> io::Result<Ran> {
     let said = stderr.recv_timeout(GRACE).inspect_err(|_| _ = child.kill()).unwrap_or_default();
     let status = child.wait()?;
     let said = String::from_utf8_lossy(&said);
-    let complaint = said.lines().next().unwrap_or_default().trim_start_matches("error: ");
+    let complaint = said.lines().find(|line| !line.starts_with("note: ")).unwrap_or_default();
+    let complaint = complaint.trim_start_matches("error: ");
     let fetched = match complaint {
         "" if output.is_empty() && !status.success() => Fetched::missing(status.to_string()),
         _ if output.is_empty() && !status.success() => Fetched::missing(complaint),

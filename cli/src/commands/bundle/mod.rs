@@ -16,6 +16,7 @@ use std::time::SystemTime;
 use proto::v1::GetStatusRequest;
 use serde::Serialize;
 use time::OffsetDateTime;
+use tonic::Code;
 
 use self::archive::{Archive, Destination};
 use self::fetch::Fetcher;
@@ -35,7 +36,7 @@ struct Entry {
     included: bool,
     /// How many secrets were taken out of it.
     redactions: usize,
-    /// Why it is missing or incomplete.
+    /// Why it is missing or cut, or what its program warned of.
     note: String,
 }
 
@@ -100,12 +101,14 @@ async fn find(global: &Global) -> Result<Daemon, Failure> {
         Err(failure) => {
             let why = failure.to_string().lines().next().unwrap_or_default().to_owned();
             let endpoint = global.access.endpoints.clone();
-            return Ok(Daemon { endpoint, absence: Some(why), status: None });
+            return Ok(Daemon { endpoint, absence: Some(why), ..Daemon::default() });
         }
     };
     let mut state = client.state();
-    let status = client.call("read the status", state.get_status(GetStatusRequest {})).await.ok();
-    Ok(Daemon { endpoint: client.endpoint, absence: None, status })
+    let status = client.call("read the status", state.get_status(GetStatusRequest {})).await;
+    let is_witness =
+        matches!(&status, Err(Failure::Api { status, .. }) if status.code() == Code::Unimplemented);
+    Ok(Daemon { endpoint: client.endpoint, absence: None, status: status.ok(), is_witness })
 }
 
 /// `sluice-support-gw-a-20261121T204812Z`.
@@ -160,7 +163,7 @@ fn table(contents: &[Entry]) -> Table {
     table
 }
 
-/// What is missing or incomplete, once for each cause; `wide` lists every part instead.
+/// What is missing or has a note, once for each cause; `wide` lists every part instead.
 fn text(contents: &[Entry], file: &str, format: Format) -> String {
     let mut text = String::new();
     if format == Format::Wide {
@@ -169,7 +172,7 @@ fn text(contents: &[Entry], file: &str, format: Format) -> String {
         let alike = |a: &Entry, b: &Entry| a.note == b.note && a.included == b.included;
         for group in contents.chunk_by(alike).filter(|group| !group[0].note.is_empty()) {
             let Entry { name, included, note, .. } = &group[0];
-            let state = if *included { "incomplete" } else { "missing" };
+            let state = if *included { "note" } else { "missing" };
             _ = match group.len() - 1 {
                 0 => writeln!(text, "{state}: {name}: {note}"),
                 more => writeln!(text, "{state}: {name} and {more} more: {note}"),

@@ -15,6 +15,8 @@ const STATE: &str = "/var/lib/sluice";
 const WITNESS_OPTIONS: &str = "/etc/default/sluice-witness";
 const WITNESS_STATE: &str = "/var/lib/sluice-witness";
 
+const LISTING: &str = "ls -lR --full-time --";
+
 /// A longer MAC table would take the daemon many seconds to list.
 const MACS_MAX: u64 = 100_000;
 const MACS: &str = "macs.txt";
@@ -44,6 +46,9 @@ const QUESTIONS: &[(&str, &str)] = &[
     ("suppression.txt", "suppression show"),
 ];
 
+/// How those questions begin that a witness can answer.
+const FOR_WITNESS: [&str; 4] = ["cluster", "export", "history", "status --all-hosts"];
+
 /// Files under `host/`, and the programs that print them.
 const PROGRAMS: &[(&str, &str)] = &[
     ("uname.txt", "uname -a"),
@@ -66,7 +71,7 @@ const HOST_FILES: &[(&str, &str)] = &[
 ];
 
 /// What is known of the daemon before anything is collected.
-#[derive(Debug)]
+#[derive(Debug, Default)]
 pub(super) struct Daemon {
     /// Where it answers, or else where it was looked for.
     pub(super) endpoint: String,
@@ -74,6 +79,7 @@ pub(super) struct Daemon {
     pub(super) absence: Option<String>,
     /// A witness has none, nor has a daemon that hangs.
     pub(super) status: Option<Status>,
+    pub(super) is_witness: bool,
 }
 
 /// One file of the bundle.
@@ -122,7 +128,12 @@ fn program(line: &str, last: Option<&Path>) -> Source {
 pub(super) fn parts(daemon: &Daemon, given: &SupportBundle) -> Vec<Part> {
     let mut parts = questions(daemon);
     if daemon.endpoint.contains("unix:") || given.config.is_some() {
-        parts.extend(files(daemon.status.as_ref(), given.config.as_deref()));
+        if !daemon.is_witness {
+            parts.extend(files(daemon.status.as_ref(), given.config.as_deref()));
+        }
+        if daemon.is_witness || Path::new(WITNESS_STATE).exists() {
+            parts.extend(witness_files());
+        }
         parts.extend(host());
         parts.extend(journal(given));
     } else {
@@ -146,7 +157,10 @@ fn questions(daemon: &Daemon) -> Vec<Part> {
         };
         part(format!("daemon/{name}"), source)
     };
-    QUESTIONS.iter().map(question).collect()
+    let applies = |arguments: &str| {
+        !daemon.is_witness || FOR_WITNESS.iter().any(|start| arguments.starts_with(start))
+    };
+    QUESTIONS.iter().filter(|(_, arguments)| applies(arguments)).map(question).collect()
 }
 
 /// The node file and what it points to. Of the state folder, which has the keys and the store, only two files
@@ -164,22 +178,25 @@ fn files(status: Option<&Status>, config: Option<&Path>) -> Vec<Part> {
     let mut parts = vec![
         part("files/sluice.toml", Source::File(node.to_owned())),
         part("files/site.yaml", Source::File(path("site", SITE_FILE))),
-        part("files/state-listing.txt", program("ls -lR --full-time --", Some(&state))),
+        part("files/state-listing.txt", program(LISTING, Some(&state))),
         part("logs/audit.log", Source::Log(state.join("cluster/audit.log"))),
         part("host/disk.txt", program("df -h --", Some(&state))),
         part("host/check.txt", Source::HostCheck(node.to_owned())),
     ];
-    let optional = [
-        ("files/interfaces.toml", state.join("interfaces.toml")),
-        ("files/sluice-witness.default", WITNESS_OPTIONS.into()),
-    ];
-    let present = optional.into_iter().filter(|(_, path)| path.exists());
-    parts.extend(present.map(|(name, path)| part(name, Source::File(path))));
-    let witness_audit = Path::new(WITNESS_STATE).join("audit.log");
-    if witness_audit.exists() {
-        parts.push(part("logs/witness-audit.log", Source::Log(witness_audit)));
+    let added = state.join("interfaces.toml");
+    if added.exists() {
+        parts.push(part("files/interfaces.toml", Source::File(added)));
     }
     parts
+}
+
+fn witness_files() -> [Part; 3] {
+    let state = Path::new(WITNESS_STATE);
+    [
+        part("files/sluice-witness.default", Source::File(WITNESS_OPTIONS.into())),
+        part("files/witness-state-listing.txt", program(LISTING, Some(state))),
+        part("logs/witness-audit.log", Source::Log(state.join("audit.log"))),
+    ]
 }
 
 fn host() -> impl Iterator<Item = Part> {
@@ -217,7 +234,7 @@ mod tests {
         let is_asked = |entries| {
             let mac_table = Some(proto::v1::MacTableStatus { entries, ..Default::default() });
             let status = Some(Status { mac_table, ..Status::default() });
-            let parts = questions(&Daemon { endpoint: String::new(), absence: None, status });
+            let parts = questions(&Daemon { status, ..Daemon::default() });
             parts.iter().any(|part| part.source.to_string().contains("fdb show"))
         };
 

@@ -20,7 +20,7 @@ use crate::output::{Colour, Tone, duration, grouped, span};
 /// The graphs need a screen of this size; a smaller one has the totals in a line.
 const GRAPHS_FROM: Rect = Rect::new(0, 0, 80, 28);
 const GRAPH_HEIGHT: u16 = 5;
-/// With fewer lines for the tables, only the selected one is shown.
+/// With fewer lines for the tables, the selected one is served first.
 const ALL_PANELS_FROM: u16 = 16;
 
 const ACCENT: Style = Style::new().fg(Color::Cyan);
@@ -170,17 +170,36 @@ fn graphs(frame: &mut Frame<'_>, state: &State, area: Rect) {
 }
 
 fn panels(frame: &mut Frame<'_>, state: &mut State, area: Rect) {
-    if state.is_zoomed || area.height < ALL_PANELS_FROM {
+    if state.is_zoomed {
         table::draw(frame, state, state.focus, area);
         return;
     }
     let wanted =
         Panel::ALL.map(|panel| table::height(panel.rows(&state.sample, &state.filter).len()));
+    let heights = if area.height < ALL_PANELS_FROM {
+        in_order(wanted, state.focus as usize, area.height)
+    } else {
+        shares(wanted, area.height)
+    };
     let mut rest = area;
-    for (panel, height) in Panel::ALL.into_iter().zip(shares(wanted, area.height)) {
+    for (panel, height) in Panel::ALL.into_iter().zip(heights).filter(|(_, height)| *height > 0) {
         table::draw(frame, state, panel, Rect { height, ..rest });
         rest.y += height;
     }
+}
+
+/// Gives the panel `first` all that it wants, and what is left to those after it, while a row fits.
+fn in_order<const N: usize>(wanted: [usize; N], first: usize, lines: u16) -> [u16; N] {
+    let mut heights = [0; N];
+    let mut left = lines;
+    for (height, wanted) in heights.iter_mut().zip(wanted).skip(first) {
+        *height = u16::try_from(wanted).unwrap_or(u16::MAX).min(left);
+        left -= *height;
+        if usize::from(left) < table::height(1) {
+            break;
+        }
+    }
+    heights
 }
 
 /// Deals `lines` out in turn, to each until it has what it wants. If all are served, each gets a blank line too.
