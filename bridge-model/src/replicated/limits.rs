@@ -10,7 +10,8 @@ use std::ops::Bound;
 
 use super::{Object, ObjectChange};
 use crate::topology::{
-    AccessPort, Binding, Bridge, LinkKey, StaticMac, Topology, TopologyError, TrunkPort, VlanLink,
+    AccessPort, Binding, Bridge, LinkKey, Mirror, StaticMac, Topology, TopologyError, TrunkPort,
+    VlanLink,
 };
 use crate::types::Name;
 
@@ -118,6 +119,7 @@ fn port(site: &Topology, port: &AccessPort) -> bool {
     };
     site.bridges.get(&port.bridge).is_some_and(|bridge| !shares_tags(bridge))
         && is_name_free()
+        && port.mirror.to.is_none()
         && port.binding.as_ref().is_none_or(|binding| is_free(site, &port.name, binding))
 }
 
@@ -130,10 +132,12 @@ fn is_free(site: &Topology, port: &Name, binding: &Binding) -> bool {
     let is_underlay = host.underlay.iter().any(|link| {
         link.interface == binding.interface || link.kernel.as_ref() == Some(&binding.interface)
     });
+    // On whichever host.
+    let is_mirror = |mirror: &Mirror| mirror.to.as_ref() == Some(&binding.interface);
     !is_underlay
         && !site.lags.values().any(|lag| lag.members.contains(binding))
-        && !site.trunks.values().any(is_native)
-        && !site.access_ports.values().any(is_other)
+        && !site.trunks.values().any(|trunk| is_native(trunk) || is_mirror(&trunk.mirror))
+        && !site.access_ports.values().any(|other| is_other(other) || is_mirror(&other.mirror))
 }
 
 fn static_mac(site: &Topology, entry: &StaticMac) -> bool {
@@ -164,6 +168,7 @@ trunks:
     gatewayBridge: gw
     host: h
     interface: eth0
+    mirrorTo: mon0
 vlanLinks:
   - gatewayBridge: gw
     vid: 10
@@ -173,6 +178,7 @@ accessPorts:
     bridge: db
     host: h
     interface: eth1
+    mirrorTo: mon1
 ";
 
     /// Whether putting an object into the site, and removing it again, is decided without a walk over
@@ -222,5 +228,10 @@ accessPorts:
         assert_eq!(is_quick(port("q", "eth0")), (true, true));
         assert_eq!(is_quick(port("q", "eth1")), (false, true));
         assert_eq!(is_quick(port("t", "eth2")), (false, true));
+        assert_eq!(is_quick(port("q", "mon0")), (false, true));
+        assert_eq!(is_quick(port("q", "mon1")), (false, true));
+        let mirror = Mirror { to: Some(name("eth0")), direction: None };
+        let mirrored = AccessPort { mirror, ..AccessPort::new(name("q"), name("web"), None) };
+        assert_eq!(is_quick(Object::AccessPort(mirrored)), (false, true));
     }
 }

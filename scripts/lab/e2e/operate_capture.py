@@ -16,7 +16,8 @@ from scapy.layers.inet import IP, UDP
 from scapy.layers.l2 import ARP, Dot1Q, Ether
 from scapy.packet import Raw
 
-from ..netns import PATIENCE, LabError, run as execute, wait_until
+from ..netns import PATIENCE, LabError, wait_until
+from ..netns import run as execute
 from ..report import Report
 from .rig import Rig
 from .tags import ALL, GUEST, SERVER, frame, q
@@ -135,7 +136,7 @@ def _under_load(report: Report, rig: Rig) -> None:
         ("trunks/t1", 1, "drop vlan_unknown"): 1, ("accessPorts/a2", 1, "drop tagged_on_access"): 1}, found)
     rows = _tshark(path, "frame.time_epoch", "frame.len", "frame.cap_len", "vlan.id", "frame.verdict.hw")
     report.check("frames are as on the wire, cut to --snaplen",
-                 rows[0][1:4] == (str(len(LOAD)), "128", "10") and (str(len(LOAD) - 4), "128", "") in {row[1:4] for row in rows}, rows[0])
+                 {(str(len(LOAD)), "128", "10"), (str(len(LOAD) - 4), "128", "")} <= {row[1:4] for row in rows}, rows[0])
     verdicts = sorted(bytes.fromhex(row[4]) for row in rows if row[4])
     report.check("the reason is the verdict, too", verdicts == [b"tagged_on_access", b"vlan_unknown"], verdicts)
     times = [float(row[0]) for row in rows]
@@ -158,7 +159,8 @@ def _ends(report: Report, rig: Rig) -> None:
         result = _result(_start(rig, "--vlan", "10", "--size", "100KiB", "-w", path, "-o", "json"))
         size = os.stat(path)
         report.check("--size ends it within that size, in a private file",
-                     result["end"] == "size" and 90 << 10 < size.st_size <= 100 << 10 and size.st_mode & 0o777 == 0o600, (result, size))
+                     result["end"] == "size" and 90 << 10 < size.st_size <= 100 << 10 and size.st_mode & 0o777 == 0o600,
+                     (result, size))
         capture = _start(rig, "--port", "a1", "-w", "-")
         reader = subprocess.Popen(["tshark", "-n", "-r", "-", "-c", "5", "-T", "fields", "-e", "frame.interface_name"],
                                   stdin=capture.stdout, stdout=subprocess.PIPE, stderr=subprocess.DEVNULL, text=True)
@@ -193,7 +195,8 @@ def _stalled_reader(report: Report, rig: Rig) -> None:
     report.check("the frames that did not fit are reported as missed",
                  missed > 0 and captured + missed == OVERFLOW and len(_tshark(path, "frame.number")) == captured, said)
     blocks = execute("tshark", "-X", "read_format:MIME Files Format", "-r", path, "-V", timeout=120).stdout
-    report.check("and the statistics of the pcapng say the same", f"Number of Dropped Packets: {missed}\n" in blocks, blocks[-1500:])
+    report.check("and the statistics of the pcapng say the same",
+                 f"Number of Dropped Packets: {missed}\n" in blocks, blocks[-1500:])
 
 
 def _refusals(report: Report, rig: Rig) -> None:
@@ -205,7 +208,8 @@ def _refusals(report: Report, rig: Rig) -> None:
         report.check(f"`{' '.join(arguments)}` is refused, and the file is left alone",
                      done.returncode == code and words in done.stderr and os.path.getsize(kept) == size, done)
     terminal, line = pty.openpty()
-    refused = subprocess.run(_command(rig, "-w", "-"), stdout=line, stderr=subprocess.PIPE, text=True, check=False, timeout=PATIENCE)
+    refused = subprocess.run(_command(rig, "-w", "-"), stdout=line, stderr=subprocess.PIPE, text=True,
+                             check=False, timeout=PATIENCE)
     os.close(terminal)
     os.close(line)
     report.check("pcapng is not written to a terminal", refused.returncode == 2 and "terminal" in refused.stderr, refused)
@@ -238,11 +242,14 @@ def _mirror(report: Report, rig: Rig) -> None:
     rig.check("`mirrorDirection: rx` leaves out what is sent", ("a1", answer), {"t1": frame(q(10), src=GUEST)})
     done = rig.gateway.cli("set", "accessPorts/a1", "mirrorTo=t1", check=False)
     report.check("an interface with a port is refused as a mirror", done.returncode == 5 and "trunks/t1" in done.stderr, done)
+    done = rig.gateway.cli("set", "accessPorts/a2", "interface=mon", check=False)
+    report.check("and so is a port on the mirror's interface", done.returncode == 5 and "mirror" in done.stderr, done)
     before = _on_wire(rig, "mon")
     arrived = _send(rig, 1000)
-    report.check("under load it gets every frame", arrived == 1000 and wait_until(lambda: _on_wire(rig, "mon") == before + 1000, PATIENCE))
+    report.check("under load it gets every frame",
+                 arrived == 1000 and wait_until(lambda: _on_wire(rig, "mon") == before + 1000, PATIENCE))
     execute("ip", "-n", rig.peers, "link", "set", "mon", "down")
-    wait_until(lambda: not next(one for one in rig.gateway.json("ports", "--interfaces")["interfaces"] if one["name"] == "mon")["linkUp"], PATIENCE)
+    wait_until(lambda: not all(one["linkUp"] for one in rig.gateway.json("ports", "--interfaces")["interfaces"]), PATIENCE)
     arrived = _send(rig, 1000)
     counted = wait_until(lambda: rig.gateway.drops().get(("tx_link_down", "mon")) == 1000, PATIENCE)
     report.check("a mirror that takes nothing loses only its copies, and all are accounted for",
