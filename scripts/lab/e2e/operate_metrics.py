@@ -176,8 +176,10 @@ class Site:
                           {"gatewayBridge": "rack", "vid": 200, "bridge": "web"}],
             "accessPorts": [{"name": name, "bridge": "web", "host": A, "interface": name} for name in ("vm1", "vm2", "vm3")]}))
 
-    def miswire(self) -> None:
-        """The faults that are made once."""
+    def make_faults(self) -> None:
+        for _ in range(20):
+            self.server.send(ethernet(BROADCAST, SERVER, EXPERIMENT, tags=[Tag(300)]))
+            self.vm1.send(ethernet(BROADCAST, VM, EXPERIMENT, bytes(1500)))
         self.switch.vsctl(
             "del-bond-iface", f"{B}-eth2", "--", "add-br", "other", "--", "set", "bridge", "other", "datapath_type=netdev",
             f"other_config:hwaddr={OTHER_SWITCH}", "--", "add-port", "other", f"{B}-eth2", "lacp=active",
@@ -185,10 +187,7 @@ class Site:
         storage = {"name": "storage", "bridge": "web", "host": B, "interface": "jumbo"}
         self.gateways[B].apply(json.dumps({"accessPorts": [storage]}))
 
-    def misbehave(self) -> None:
-        """The traffic of the other faults, for a moment."""
-        self.server.send(ethernet(BROADCAST, SERVER, EXPERIMENT, tags=[Tag(300)]))
-        self.vm1.send(ethernet(BROADCAST, VM, EXPERIMENT, bytes(1500)))
+    def flap(self) -> None:
         for vm in (self.vm1, self.vm2) * 12:
             vm.send(ethernet(VM, TWIN, EXPERIMENT))
             time.sleep(0.01)
@@ -227,9 +226,9 @@ def _healthy(report: Report, prometheus: Prometheus) -> None:
 
 def _faults(report: Report, site: Site, prometheus: Prometheus) -> None:
     def all_fire() -> bool:
-        site.misbehave()
+        site.flap()
         return {(fault.alert, fault.host) for fault in FAULTS} <= prometheus.firing().keys()
-    site.miswire()
+    site.make_faults()
     _silent_clients(report, site, prometheus)
     wait_until(all_fire, 2 * PATIENCE, 0.2)
     firing = prometheus.firing()

@@ -56,6 +56,14 @@ impl Sample {
         self.counted.iter().map(|one| (one.label.as_str(), self.total.port(one.slot)))
     }
 
+    /// Prometheus sees no increase in the first value of a series, so alerts need a zero before the first burst.
+    /// All reasons for all ports would be too many series.
+    fn begins_at_zero(&self, label: &str, reason: DropReason) -> bool {
+        let is_trunk = || self.bound.get(label).is_some_and(|port| port.kind == Kind::Trunk);
+        matches!(reason, DropReason::MtuExceeded | DropReason::RxTooLong)
+            || reason == DropReason::VlanUnknown && is_trunk()
+    }
+
     fn each(&self, out: &mut Series<'_>, counter: fn(&PortSnapshot) -> u64) -> fmt::Result {
         self.counters().try_for_each(|(label, port)| out.put(&[label], counter(&port)))
     }
@@ -175,11 +183,11 @@ pub(super) const FAMILIES: &[Family] = &[
     Family::counter(
         "sluice_drops_total",
         &["port", "reason", "severity"],
-        "Frames dropped, by reason. A series begins with its first drop.",
+        "Frames dropped, by reason. A series begins with its first drop, but those of `mtu_exceeded`, `rx_too_long` and a trunk's `vlan_unknown` begin at 0.",
         |sample, out| {
             for (label, port) in sample.counters() {
                 for (reason, frames) in DropReason::ALL.iter().zip(port.drops) {
-                    if frames > 0 {
+                    if frames > 0 || sample.begins_at_zero(label, *reason) {
                         out.put(&[label, reason.name(), reason.severity().name()], frames)?;
                     }
                 }

@@ -44,6 +44,9 @@ fn ports_are_named_as_in_drops_and_vlans_come_only_on_request() {
         series(&shared, &none, "sluice_vlans_forwarded"),
         ["port=trunks/t1,gateway_bridge=gw 2"]
     );
+    let drops = series(&shared, &none, "sluice_drops_total");
+    let unknown: Vec<_> = drops.iter().filter(|series| series.contains("vlan_unknown")).collect();
+    assert_eq!(unknown, ["port=trunks/t1,reason=vlan_unknown,severity=config 0"]);
     assert_eq!(series(&shared, &none, "sluice_bridge_macs"), ["bridge=db 0", "bridge=web 0"]);
     assert_eq!(series(&shared, &none, "sluice_vlan_forwarding"), [""; 0]);
     assert_eq!(series(&shared, &some, "sluice_vlan_forwarding"), ["port=trunks/t1,vlan=20 1"]);
