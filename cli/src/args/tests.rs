@@ -138,6 +138,23 @@ fn every_command_in_the_documents_and_in_our_own_texts_exists() {
 }
 
 #[test]
+fn every_alert_names_one_to_three_commands_that_exist() {
+    let rules = include_str!("../../../packaging/monitoring/alerts.yml");
+    let rules = rules.replace("{{ $labels.reason }}", "REASON").replace("{{ $labels.", "");
+    for alert in rules.replace(" }}", "").split("- alert: ").skip(1) {
+        let lines = alert.lines().map(str::trim);
+        let commands: Vec<_> = lines.filter(|line| line.starts_with("sluice ")).collect();
+        assert!((1..=3).contains(&commands.len()), "{alert}");
+        for command in commands {
+            assert_eq!(
+                Arguments::try_parse_from(filled(command)).err().map(|e| e.to_string()),
+                None
+            );
+        }
+    }
+}
+
+#[test]
 fn timeouts_have_units_and_limits() {
     for (text, millis) in [("500ms", 500), ("10s", 10_000), ("2m", 120_000), ("1.5", 1_500)] {
         assert_eq!(timeout(text), Ok(Duration::from_millis(millis)), "{text}");
