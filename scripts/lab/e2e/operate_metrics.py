@@ -180,8 +180,9 @@ class Site:
         for _ in range(20):
             self.server.send(ethernet(BROADCAST, SERVER, EXPERIMENT, tags=[Tag(300)]))
             self.vm1.send(ethernet(BROADCAST, VM, EXPERIMENT, bytes(1500)))
+        self.switch.vsctl("del-bond-iface", f"{B}-eth2")
         self.switch.vsctl(
-            "del-bond-iface", f"{B}-eth2", "--", "add-br", "other", "--", "set", "bridge", "other", "datapath_type=netdev",
+            "add-br", "other", "--", "set", "bridge", "other", "datapath_type=netdev",
             f"other_config:hwaddr={OTHER_SWITCH}", "--", "add-port", "other", f"{B}-eth2", "lacp=active",
             "other_config:lacp-time=fast")
         storage = {"name": "storage", "bridge": "web", "host": B, "interface": "jumbo"}
