@@ -6,6 +6,7 @@ import pathlib
 import pty
 import re
 import shlex
+import shutil
 import subprocess
 from typing import Any
 
@@ -81,8 +82,11 @@ def _views(me: _Operator) -> None:
     me.expect("lags", f"bond0 trunk0 up active 2/2 1 {system}", "eth1 bundled AFGYCD", "eth2 bundled AFGYCD")
     me.expect("lags bond9", "LAG bond9 on this host does not exist", code=3)
     me.expect("lldp", "no LLDP neighbour")
+    # lldpd starts once lldpcli has reached it. Debian's lldpcli runs as a user who may not enter the lab's folder.
+    lldpcli = shutil.copyfile(shutil.which("lldpcli") or "lldpcli", me.lab.path("lldpcli"))
+    pathlib.Path(lldpcli).chmod(0o700)
     lldpd = me.lab.spawn(me.net.switch_space, "lldpd", "-d", "-u", me.lab.path("lldpd.sock"), "-p", me.lab.path("lldpd.pid"),
-                         "-O", "/dev/null", "-I", "b1,b2", "-m", "192.0.2.7", "-S", "a switch",
+                         "-L", lldpcli, "-O", "/dev/null", "-I", "b1,b2", "-m", "192.0.2.7", "-S", "a switch",
                          stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL)
     wait_until(lambda: len(me.names("lldp")) == 2, 40, 0.2)
     me.expect("lldp", "192.0.2.7 2m", "eth1 trunk0", "eth2 trunk0")
@@ -166,7 +170,7 @@ def _create(me: _Operator) -> None:
     me.expect("delete all -l env=dev", "no object matches")
     me.expect("delete all -l env=prod --dry-run", "- bridges/a", "- accessPorts/pa", "nothing was changed")
     me.expect("delete -f -", "- bridges/a", "- accessPorts/pa", text=document)
-    me.expect("delete -f -", "bridges/a", code=3, text=document)
+    me.expect("delete -f -", "does not exist", code=3, text=document)
     me.expect("delete bridges -l env", "- bridges/db")
 
 
