@@ -43,8 +43,7 @@ pub fn to_editable(topology: &Topology) -> String {
                 0 => "  - ",
                 _ => "    ",
             };
-            // A mapping of comments alone would be no object.
-            let comment = if field.is_default && index > 0 { "# " } else { "" };
+            let comment = if field.is_default { "# " } else { "" };
             _ = writeln!(yaml, "{indent}{comment}{}: {}", field.key, field.value);
         }
     }

@@ -90,7 +90,9 @@ fn text(answer: &Answer, wide: bool, colour: Colour) -> String {
         let counted = answer.drops.iter().filter(|drop| drop.frames > 0);
         let mut notes = clear::notes(counted.map(|drop| (&drop.port, drop.clear_time)));
         if notes.is_empty() {
-            notes.push(format!("counters of ports without drops cleared at {} UTC", moment(time)));
+            let is_idle = answer.drops.iter().all(|drop| drop.frames == 0);
+            let which = if is_idle { "counters last" } else { "counters of other ports" };
+            notes.push(format!("{which} cleared at {} UTC", moment(time)));
         }
         _ = writeln!(text, "{}\nthe accounting counts from the start:", notes.join("\n"));
     }

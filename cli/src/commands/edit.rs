@@ -9,8 +9,10 @@ use std::process::Command;
 use bridge_model::preflight::truncation::Truncation;
 use bridge_model::replicated::Object;
 use bridge_model::site;
-use bridge_model::topology::{Failover, Topology};
-use proto::v1::{ChangeResponse, ErrorReason, Resource, UpdateResourceRequest};
+use bridge_model::topology::Topology;
+use proto::v1::{
+    ChangeResponse, CreateResourceRequest, ErrorReason, Resource, UpdateResourceRequest,
+};
 
 use super::confirm::{agrees, is_attended};
 use super::{Document, get, history, request};
@@ -110,16 +112,22 @@ impl Session<'_> {
                 )));
             }
         };
-        let request = UpdateResourceRequest {
-            resource: Some(Resource { etag: self.etag.clone(), ..edited }),
-            update_mask: None,
-            allow_missing: reference == Failover::reference(),
-            request_id: request::id(&RequestId { request_id: None }, self.given.dry_run)?,
-            validate_only: self.given.dry_run,
-        };
+        let resource = Some(Resource { etag: self.etag.clone(), ..edited });
+        let validate_only = self.given.dry_run;
+        let request_id = request::id(&RequestId { request_id: None }, validate_only)?;
         let (mut config, task) = (self.client.config(), format!("change {reference}"));
-        match self.client.call(&task, config.update_resource(request)).await {
-            Err(failure) if failure.reason() == Some(ErrorReason::EtagMismatch) => {
+        // Default fail-over timers are no resource and have no etag, so a conflict shows as one that exists.
+        let answer = if self.etag.is_empty() {
+            let request = CreateResourceRequest { resource, request_id, validate_only };
+            self.client.call(&task, config.create_resource(request)).await
+        } else {
+            let request =
+                UpdateResourceRequest { resource, request_id, validate_only, ..Default::default() };
+            self.client.call(&task, config.update_resource(request)).await
+        };
+        let conflicts = [ErrorReason::EtagMismatch, ErrorReason::ResourceExists].map(Some);
+        match answer {
+            Err(failure) if conflicts.contains(&failure.reason()) => {
                 Err(self.with_other_change(failure).await)
             }
             answer => answer.map(Some),

@@ -208,6 +208,8 @@ def _edit(me: _Operator) -> None:
     me.expect("edit bridges/web", "nothing was changed", editor="true")
     me.expect("edit bridges/web", "the editor `false` failed", code=1)
     me.expect("edit bridge web", "vni none -> 5", editor="sed -i 's/# vni: null/vni: 5/'")
+    me.expect("edit failover/site", "+ failover/site", editor="sed -i 's/multiplier: 4/multiplier: 6/'")
+    me.expect("edit failover/site", "- failover/site", editor="sed -i 's/multiplier: 6/multiplier: 4/'")
     me.report.check("no file stays behind", not kept(), kept())
     refused("sed -i 's/vni: 5/vni: five/'", "vni: five", "one mistake", code=5)
     refused("sed -i 's/name: web/name: www/'", "www", "neither renames", code=5)
