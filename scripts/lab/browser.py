@@ -9,7 +9,7 @@ import shutil
 import subprocess
 from typing import Any
 
-from .netns import PATIENCE, Lab, LabError, inside, run, wait_until
+from .netns import PATIENCE, Lab, LabError, inside, run, run_ahead, wait_until
 
 _ELEMENT = "element-6066-11e4-a52e-4f735466cecf"  # the key of an element's id in WebDriver
 _FLAGS = ("--headless", "--disable-gpu", "--disable-quic", "--no-first-run", "--disable-background-networking",
@@ -36,6 +36,7 @@ class Browser:
         self._driver = lab.spawn(namespace, "chromedriver", f"--port={self._PORT}", stdin=subprocess.DEVNULL,
                                  stdout=subprocess.DEVNULL, stderr=subprocess.DEVNULL,
                                  env={"PATH": os.environ["PATH"], "HOME": str(home)})
+        run_ahead(self._driver.pid)
         if not wait_until(self._is_ready, PATIENCE, 0.1):
             raise LabError("chromedriver does not answer")
         options = {

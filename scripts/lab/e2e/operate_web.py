@@ -6,13 +6,14 @@ SLUICE_LAB_SCREENSHOTS names a folder for pictures of the page.
 import json
 import os
 import pathlib
+import re
 import shutil
 import socket
 
 from .. import pypi
 from ..browser import Browser
 from ..management import API
-from ..netns import PATIENCE, inside, wait_until
+from ..netns import PATIENCE, LabError, inside, wait_until
 from ..netns import run as execute
 from ..report import Report
 from ..wire import ethernet
@@ -57,6 +58,12 @@ def links(vids):
 class Site(Pair):
     """The pair, and an operator's desk on the management network."""
 
+    def __init__(self, report: Report) -> None:
+        super().__init__(report)
+        # A compute host gets no certificate for the API, and would warn that it cannot serve it.
+        node_file = pathlib.Path(self.gateways[COMPUTE].node_file)
+        node_file.write_text(re.sub(r"\[api\]\nlisten.*\n", "", node_file.read_text()))
+
     def physical(self):
         return {**super().physical(), **links(FIRST_VIDS)}
 
@@ -73,6 +80,11 @@ class Site(Pair):
                 cwd=self.lab.folder)
         for name in GATEWAYS:
             self.gateways[name].wait_api()
+
+    def vids(self, name: str) -> list[int]:
+        """The VIDs that a gateway forwards, as the CLI says."""
+        ranges = [one for port in self.gateways[name].json("ports")["ports"] for one in port["forwardingVids"]]
+        return [vid for one in ranges for vid in range(one["first"], one["last"] + 1)]
 
     def url(self, name: str) -> str:
         return f"https://{self.gateways[name].address}:{API}"
@@ -92,9 +104,9 @@ class Site(Pair):
     def from_server(self, vid: int) -> None:
         self.send(self.stations, "server", ethernet("ff:ff:ff:ff:ff:ff", STATION, 0x8100, vid.to_bytes(2) + b"\x88\xb5"))
 
-    def announce_switch(self, gateway: str, name: str) -> None:
+    def announce_switch(self, gateway: str, name: str = "") -> None:
         """One LLDP frame to a gateway's trunk."""
-        port = f"Ethernet1/{GATEWAYS.index(gateway) + 7}"
+        name, port = name or f"leaf-{GATEWAYS.index(gateway) + 1}", "Ethernet1/7"
         values = {1: b"\x07" + gateway.encode(), 2: b"\x05" + port.encode(), 3: (600).to_bytes(2), 5: name.encode(), 0: b""}
         payload = b"".join((kind << 9 | len(value)).to_bytes(2) + value for kind, value in values.items())
         self.send(self.segment, gateway, ethernet("01:80:c2:00:00:0e", "02:00:00:00:01:01", 0x88cc, payload))
@@ -106,12 +118,14 @@ class Page:
     def __init__(self, report: Report, browser: Browser) -> None:
         self.report, self.browser = report, browser
 
-    def shows(self, claim: str, selector: str, *words: str) -> bool:
-        """Checks that some element comes to show all these words."""
+    def shows(self, claim: str, selector: str, *words: str) -> None:
+        """Checks that some element comes to show all these words. If none does, later steps would only wait in vain."""
         def is_shown():
             return any(all(word in text for word in words) for text in self.browser.texts(selector))
-        passed = wait_until(is_shown, 2 * PATIENCE, 0.2)
-        return self.report.check(claim, passed, f"no {words} in {self.browser.texts(selector)[:10] or self.browser.texts('body')}")
+        if not wait_until(is_shown, 2 * PATIENCE, 0.3):
+            shown = self.browser.texts(selector)[:10] or self.browser.texts("body")
+            raise LabError(f"not so: {claim}\nno {words} in {shown}\n{self.browser.complaints()}")
+        self.report.check(claim, True)
 
     def go(self, view: str) -> None:
         self.browser.click(f'nav a[href^="#{view}"]')
@@ -128,8 +142,8 @@ def run(report: Report) -> None:
         site.form()
         site.admit_operator()
         site.watch()
-        for number, name in enumerate(GATEWAYS, start=1):
-            site.announce_switch(name, f"leaf-{number}")
+        for name in GATEWAYS:
+            site.announce_switch(name)
         _grpcio(report, site, python)
         _grpcurl(report, site)
         with Browser(site.lab, site.desk, site.ca, site.bundle) as browser:
@@ -138,10 +152,10 @@ def run(report: Report) -> None:
         with Browser(site.lab, site.desk, site.ca) as browser:
             page = Page(report, browser)
             browser.emulate("light")
-            first = site.holder()
+            first = site.forwarder()
             second = next(name for name in GATEWAYS if name != first)
             _sign_in(page, site, second)
-            _views(page, site, first, second)
+            _views(page, site, first)
             _fail_over(page, site, first, second)
             _rest(report, site, python)
             site.streams.stop()
@@ -161,17 +175,19 @@ def _sign_in(page: Page, site: Site, host: str) -> None:
     page.shows("a viewer's token gets in", "#summary", host, "revision")
 
 
-def _views(page: Page, site: Site, forwarder: str, standby: str) -> None:
-    page.shows("the topology shows the other gateway's trunk forwarding, and its switch", f'[data-trunk^="{forwarder}/"]',
-               f"forwards {len(FIRST_VIDS)} VLANs", "leaf-", "Ethernet1/")
-    page.shows("and this one's on standby", f'[data-trunk^="{standby}/"]', "standby")
-    page.shows("and the compute host", f'[data-peer="{COMPUTE}"]', "VXLAN")
-    page.shows("the forwarder's lane names its VLANs", f'[data-lane="{forwarder}"]', "10-19, 100, 200-228")
+def _views(page: Page, site: Site, forwarder: str) -> None:
+    for name in GATEWAYS:
+        vids = site.vids(name)
+        page.shows(f"the topology shows the trunk of {name} with its VLANs and its switch", f'[data-trunk^="{name}/"]',
+                   f"forwards {len(vids)} VLANs", "leaf-", "Ethernet1/")
+        page.shows("and its lane names them", f'[data-lane="{name}"]', f"{name} {vids[0]}")
+    page.shows("the compute host is there too", f'[data-peer="{COMPUTE}"]', "VXLAN")
+    page.picture("overview")
     page.go("ports")
 
     def has_rates():
         rows = page.browser.evaluate("[...document.querySelectorAll('tbody tr')].map((row) => row.innerText.split('\\t'))")
-        return any(row[1].strip() == f"t-{forwarder}" and all(cell[0] in "123456789" for cell in row[5:9]) for row in rows)
+        return any(row[1].strip() == f"t-{forwarder}" and all(cell[0] in "123456789" for cell in row[6:10]) for row in rows)
     page.report.check("the trunk has packet and bit rates in both directions", wait_until(has_rates, PATIENCE, 0.2),
                       page.browser.texts("tbody tr"))
     page.picture("ports")
@@ -191,23 +207,26 @@ def _views(page: Page, site: Site, forwarder: str, standby: str) -> None:
     page.shows("a whole one, as a switch prints it, has its history too", ".card", f"History of {STATION}", f"VLAN {VID}")
     page.picture("macs")
     page.go("drops")
-    page.shows("a frame of a VLAN without a link is among the drops", "tbody tr", forwarder, "config", str(UNLINKED))
+    page.shows("a frame of a VLAN without a link is among the drops", "tbody tr", forwarder, "config", f"VLAN {UNLINKED}: 1 frame")
     page.picture("drops")
 
 
 def _fail_over(page: Page, site: Site, first: str, second: str) -> None:
     page.go("overview")
     site.settle()
+    moved = len(site.vids(first))
     restart = site.kill(first)
     page.shows(f"{first} is killed: the topology follows", f'[data-trunk^="{second}/"]', f"forwards {len(FIRST_VIDS)} VLANs")
     page.shows("and says that it does not answer", f'[data-host="{first}"]', "no answer")
+    page.shows("and that the other one is now a single point of failure", ".caution", "Not redundant", second)
     page.picture("killed")
     restart()
+    site.announce_switch(first)
     site.settle()
-    page.shows("it returns on standby", f'[data-trunk^="{first}/"]', "standby")
-    page.picture("overview")
+    page.shows("it returns", f'[data-host="{first}"]', "tunnels 2/2")
+    page.picture("returned")
     page.go("failovers")
-    page.shows("the fail-over is listed with its VLANs", "tbody tr", "fail-over", f"{first} → {second}", f"{len(FIRST_VIDS)} VLANs")
+    page.shows("the fail-over is listed with its VLANs", "tbody tr", "fail-over", f"{first} → {second}", f"{moved} VLANs")
     page.shows("and is on the timeline with its gap", f'[data-takeover="{first}>{second}"]', "s")
     page.picture("failovers")
 
@@ -233,7 +252,9 @@ def _markup(page: Page, site: Site, host: str) -> None:
 
 
 def _all_vlans(page: Page, site: Site, host: str) -> None:
-    site.gateways[host].apply(json.dumps(links(range(1, 4095))))
+    # In steps that a busy machine commits in time.
+    for first in range(1, 4095, 512):
+        site.gateways[host].apply(json.dumps(links(range(first, min(first + 512, 4095)))))
     page.shows("with 4094 VLANs the overview has them all", ".card", "4,094 VLANs", "4094")
     page.picture("many")
     page.go("vlans")

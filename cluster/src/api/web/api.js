@@ -53,11 +53,12 @@ export async function list(path, key, query = {}, most = Infinity) {
 export async function ask(cluster, host, read) {
   const member = cluster.members.find(({ name }) => name === host);
   if (!member) return { host, error: "not a member of the cluster" };
-  if (!member.reachable) return { host, error: `no answer to ${cluster.member}` };
+  if (!member.reachable) return { host, error: `${cluster.member} cannot reach it` };
   try {
     return { host, value: await read(host) };
   } catch (error) {
-    if (error instanceof Refused && error.status !== 401) return { host, error: error.message };
+    if (error instanceof Refused && error.status !== 401) return { host, error: error.message, status: error.status };
+    if (error instanceof Silent && host !== cluster.member) return { host, error: "no answer in time" };
     throw error;
   }
 }

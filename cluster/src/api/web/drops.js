@@ -2,20 +2,27 @@
 
 import { askEach, get, merged } from "./api.js";
 import { html } from "./dom.js";
-import { clock, count, scaled } from "./format.js";
+import { clock, count, plural, scaled } from "./format.js";
 import { badge, card, code, matches, missing, pagedTable, prose, quiet } from "./widgets.js";
 
 /** Worst first, with their tones. */
 const SEVERITIES = { bug: "bad", attack: "bad", capacity: "bad", config: "warn", expected: "quiet" };
+const VLANS_SHOWN = 10;
 
 const load = ({ cluster, hosts }) => askEach(cluster, hosts, (host) => get("drops", { host }));
+
+function vlans(unknown) {
+  const shown = unknown.slice(0, VLANS_SHOWN).map(({ vid, frames }) => `VLAN ${vid}: ${plural(frames, "frame")}`);
+  return shown.join(", ") + (unknown.length > VLANS_SHOWN ? `, and ${count(unknown.length - VLANS_SHOWN)} more VLANs` : "");
+}
 
 function render(context, answers) {
   const rank = ({ severity }) => Object.keys(SEVERITIES).indexOf(severity);
   const all = merged(answers, ({ drops }) => drops);
   const rows = all.filter(({ host, port, reason, severity }) => matches(context.query.search, [host, port, reason, severity]))
     .sort((a, b) => rank(a) - rank(b) || b.frames - a.frames);
-  const explanation = ({ severity, meaning, remedy, sample }) => [
+  const explanation = ({ severity, meaning, remedy, sample, unknownVlans }) => [
+    unknownVlans.length > 0 && html("div", {}, html("b", {}, vlans(unknownVlans))),
     html("div", {}, prose(meaning)),
     severity !== "expected" && html("div", { class: "quiet" }, prose(remedy)),
     sample && html("div", { class: "quiet" }, `${clock(sample.time)} `, code(sample.summary)),

@@ -69,12 +69,11 @@ function timeline(context, moves, events, since) {
   };
   const mark = ({ time, host, severity, message }) =>
     svg("rect", { x: x(time) - 1.5, y: y(host) - 7, width: 3, height: 14, class: tone(severity) }, svg("title", {}, `${clock(time)} ${message}`));
-  let labelled = Infinity;
-  const arrow = (move) => {
+  const arrow = (move, index) => {
     const [at, from, to] = [x(move.time), y(move.from), y(move.to)];
     const back = Math.sign(from - to);
-    const hasRoom = labelled - at > 70;
-    if (hasRoom) labelled = at;
+    const older = moves[index + 1];
+    const hasRoom = !older || at - x(older.time) > 60;
     return svg("g", { class: colour(context, move.to), "data-takeover": `${move.from}>${move.to}` },
       svg("title", {}, `${clock(move.time)} ${kind(move)} from ${move.from} to ${move.to}, ${vlanList(move.vlans.vids)}`),
       svg("path", { d: `M${at} ${from}V${to + 9 * back}`, class: `wire ${isFailure(move) ? "thick" : "dashed"}` }),
@@ -95,7 +94,7 @@ function render(context, answers) {
   const columns = [
     { title: "Time", cell: ({ time }) => preciseClock(time) },
     { title: "Host", cell: ({ host }) => host },
-    { title: "Event", cell: ({ severity, kind, action, condition }) => badge(tone(severity), `${condition || kind} ${action}`) },
+    { title: "Event", cell: ({ severity, kind, action }) => badge(tone(severity), `${kind} ${action}`) },
     { title: "Object", cell: ({ object }) => object },
     { title: "Message", kind: "text", cell: ({ message }) => prose(message) },
   ];

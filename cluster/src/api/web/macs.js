@@ -26,7 +26,9 @@ async function load({ cluster, hosts, query: { mac: typed, bridge, vid, port } }
     const events = mac ? (await get("macHistory", { host, mac, bridge, limit: HISTORY })).events : [];
     return { entries: entries.filter((entry) => digits(entry.mac).includes(part)), isCut: entries.length >= SCANNED, events };
   };
-  const answers = await askEach(cluster, hosts, read);
+  const all = await askEach(cluster, hosts, read);
+  // A bridge or port need not be on every host.
+  const answers = all.some(({ value }) => value) ? all.filter(({ status }) => status !== 404) : all;
   return {
     mac, answers, at: Date.now(),
     entries: merged(answers, ({ entries }) => entries).sort((a, b) => (a.mac > b.mac) - (a.mac < b.mac) || compare(a.bridge, b.bridge)),

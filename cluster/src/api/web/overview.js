@@ -9,8 +9,10 @@ import { diagram, lanes } from "./topology.js";
 import { badge, card, code, description, link, missing, note, prose, quiet, table, tone } from "./widgets.js";
 
 const FINDINGS_SHOWN = 5;
+const FINDINGS_LISTED = 200;
+const CONSEQUENCES_SHOWN = 20;
 const MEMBERS_SHOWN = 8;
-/** So many other hosts are asked what is wrong with them. */
+/** So many other hosts are asked what is wrong with them. Of the rest, the cluster has a summary. */
 const TROUBLED_ASKED = 8;
 
 const isTroubled = ({ reachable, health }) => !reachable || tone(health) === "warn" || tone(health) === "bad";
@@ -42,32 +44,64 @@ function render(context, { bridges, answers }) {
       `Gateway bridge ${bridge.name}`,
       [`mode ${word(bridge.mode).replace(" ", "-")} · `, link("vlans", {}, plural(bridge.vids.length, "VLAN")), description(bridge.description)],
       bridge.legs.length > 0 ? diagram(context, bridge, hosts) : note("No trunk of it is bound to a host."),
-      bridge.vids.length > 0 && lanes(context, bridge))),
+      bridge.vids.length > 0 && lanes(context, bridge),
+      cautions(answers, bridge.name))),
     html("div", { class: "columns" },
       members(context.cluster),
       card("Latest fail-overs", link("failovers", {}, "Timeline"), takeoverTable(context, latest))),
   ];
 }
 
-/** Warnings and errors, worst first. Those that another one explains are listed under it. */
-function findings(cluster, answers) {
-  const all = merged(answers, ({ status }) => status.conditions).filter(({ severity }) => tone(severity) !== "quiet");
-  const explains = (one, other) => one.host === other.host && one.reason === other.cause?.reason && one.object === other.cause?.object;
-  const own = all.filter((one) => !one.cause || !all.some((other) => explains(other, one)))
-    .sort((a, b) => (b.severity === "SEVERITY_ERROR") - (a.severity === "SEVERITY_ERROR"));
-  const notes = [missing(answers), cluster.notes.map((text) => html("p", { class: "missing" }, html("b", {}, "cluster"), ": ", prose(text)))].flat();
-  if (own.length + notes.length === 0) return undefined;
-  const finding = (one) => html("details", { class: "finding" },
-    html("summary", {}, badge(tone(one.severity), one.reason), html("b", {}, one.host), one.object !== "host" && code(one.object),
+/** The warnings and errors that no other one explains, each with its consequences and as severe as the worst of them. */
+function causes(cluster, answers) {
+  const unasked = cluster.members.filter(({ name }) => !answers.some(({ host }) => host === name))
+    .map(({ name, findings }) => ({ host: name, value: { status: { conditions: findings } } }));
+  const key = (host, { reason, object }) => [host, reason, object].join(" ");
+  const all = merged([...answers, ...unasked], ({ status }) => status.conditions).map((one) => ({ ...one, consequences: [] }));
+  const byKey = new Map(all.map((one) => [key(one.host, one), one]));
+  const own = [];
+  for (const one of all) (one.cause && byKey.get(key(one.host, one.cause))?.consequences || own).push(one);
+  const worst = (one) => ["bad", "warn"].find((kind) => [one, ...one.consequences].some(({ severity }) => tone(severity) === kind));
+  // What several hosts say alike is one finding.
+  const alike = new Map();
+  for (const one of own.filter(worst)) {
+    const said = [worst(one), one.reason, one.object, one.message].join(" ");
+    if (!alike.has(said)) alike.set(said, { ...one, tone: worst(one), hosts: [] });
+    alike.get(said).hosts.push(one.host);
+  }
+  return [...alike.values()].sort((a, b) => (b.tone === "bad") - (a.tone === "bad"));
+}
+
+const hostList = (hosts) => hosts.slice(0, 3).join(", ") + (hosts.length > 3 ? ` and ${count(hosts.length - 3)} more` : "");
+
+/** What a single failure would do to a gateway bridge. These conditions are no warnings, and so no findings. */
+function cautions(answers, name) {
+  const conditions = merged(answers, ({ status }) => status.conditions)
+    .filter(({ reason, object }) => ["SINGLE_FAILURE", "NO_FAILOVER"].includes(reason) && object === `gatewayBridges/${name}`);
+  return [...new Set(conditions.map(({ message }) => message))].map((message) => html("p", { class: "caution" }, "Not redundant: ", prose(message)));
+}
+
+function finding(one) {
+  const consequences = one.consequences.slice(0, CONSEQUENCES_SHOWN).map(({ reason, object }) => `${reason} ${object}`);
+  if (one.consequences.length > CONSEQUENCES_SHOWN) consequences.push(`${count(one.consequences.length - CONSEQUENCES_SHOWN)} more`);
+  const details = { Effect: one.effect, Remedy: one.remedy, Consequences: consequences.join(", "), Lasted: one.duration && duration(one.duration) };
+  return html("details", { class: "finding" },
+    html("summary", {}, badge(one.tone, one.reason), html("b", {}, hostList(one.hosts)), one.object !== "host" && code(one.object),
       html("span", {}, prose(one.message))),
-    html("dl", {},
-      [["Effect", one.effect], ["Remedy", one.remedy], ["Lasted", one.duration && duration(one.duration)],
-        ...all.filter((other) => explains(one, other)).slice(0, 20).map((other) => ["Causes", `${other.reason} ${other.object}`])]
-        .filter(([, text]) => text).map(([title, text]) => [html("dt", {}, title), html("dd", {}, prose(text))])));
-  const rest = own.slice(FINDINGS_SHOWN);
-  return card("Findings", "", notes, own.slice(0, FINDINGS_SHOWN).map(finding),
-    rest.length > 0 && html("details", {}, html("summary", {}, `${count(rest.length)} more`), rest.slice(0, 200).map(finding),
-      rest.length > 200 && note(code("sluice status --all-hosts"), " lists the others.")));
+    html("dl", {}, Object.entries(details).filter(([, text]) => text).map(([title, text]) => [html("dt", {}, title), html("dd", {}, prose(text))])));
+}
+
+function findings(cluster, answers) {
+  const all = causes(cluster, answers);
+  // The cluster's notes repeat the members' errors, which are among the findings.
+  const notes = cluster.notes.filter((text) => !/^error on |--all-hosts` says what to do$/.test(text)).map((error) => ({ host: "cluster", error }));
+  // They also name the members that cannot be reached.
+  const isReachable = ({ host }) => cluster.members.some(({ name, reachable }) => name === host && reachable);
+  const lines = missing([...notes, ...answers.filter(isReachable)]);
+  const rest = all.slice(FINDINGS_SHOWN);
+  return all.length + lines.length > 0 && card("Findings", "", html("div", {}, lines), all.slice(0, FINDINGS_SHOWN).map(finding),
+    rest.length > 0 && html("details", {}, html("summary", {}, `${count(rest.length)} more`), rest.slice(0, FINDINGS_LISTED).map(finding),
+      rest.length > FINDINGS_LISTED && note(code("sluice status --all-hosts"), " lists the others.")));
 }
 
 function members(cluster) {

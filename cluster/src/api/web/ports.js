@@ -60,7 +60,8 @@ function render(context, { answers, ports }) {
   const columns = [
     { title: "Host", cell: ({ host }) => host },
     { title: "Port", cell: ({ label, about }) => [label, description(about)] },
-    { title: "Kind", cell: (port) => [kind(port), " ", quiet(port.interface ?? port.remote)] },
+    { title: "Kind", cell: kind },
+    { title: "Via", cell: (port) => port.interface ?? port.remote },
     { title: "Bridge", cell: ({ bridge }) => bridge },
     { title: "State", cell: ({ state }) => badge(tone(state), word(state)) },
     { title: "In pps", kind: "number", cell: ({ rates }) => rate(rates.received) },

@@ -15,6 +15,8 @@ const PEER = { x: 929, width: 190 };
 
 const end = ({ x, width }) => x + width;
 
+const rates = ({ rates }) => `in ${scaled(rates.received, "pps")} · out ${scaled(rates.sent, "pps")}`;
+
 const box = ({ x, width }, y, height, kind = "") => svg("rect", { x, y, width, height, rx: 8, class: `box ${kind}` });
 
 /** Switch, trunks, gateways and tunnel peers, from left to right. `hosts` has each gateway's answers by name. */
@@ -51,7 +53,7 @@ function trunk(context, { trunk, host, interface: device, port, vids, y }, neigh
     svg("path", { d: `M${end(SWITCH)} ${y}H${GATEWAY.x}`, class: `wire ${kind} ${isForwarding ? "thick" : "dashed"}` }),
     text(centre, y - 11, `name centred ${kind}`, state),
     text(centre, y + 20, "small centred", `${trunk} on ${device}`, 42),
-    isForwarding && text(centre, y + 36, "small centred", `in ${scaled(port.rates.received, "pps")} · out ${scaled(port.rates.sent, "pps")}`));
+    isForwarding && text(centre, y + 36, "small centred", rates(port)));
 }
 
 function gateway(context, { name, value, top, bottom }) {
@@ -71,7 +73,7 @@ function gateway(context, { name, value, top, bottom }) {
     text(end(GATEWAY) - 16, y - 13, `name right ${health}`, status ? (isDrained ? "drained" : word(status.health)) : "no answer"),
     status && [
       text(x, y + 8, "small", facts.filter(Boolean).join(" · ")),
-      text(x, y + 25, "small", `${scaled(status.rates.received, "pps")} received · ${scaled(status.rates.dropped, "pps")} dropped`),
+      text(x, y + 25, "small", rates(status)),
     ]);
 }
 
@@ -116,18 +118,20 @@ export function lanes(context, { name, vids, legs, orphans, orphanLabel }) {
   const [left, right, step] = [end(SWITCH), PEER.x - 14, 22];
   const x = (index) => left + index * (right - left) / vids.length;
   const isShared = (host) => legs.filter((leg) => leg.host === host).length > 1;
-  const rows = legs.map(({ host, trunk, vids }) => ({ label: isShared(host) ? `${host} ${trunk}` : host, kind: colour(context, host), own: vids }));
+  const rows = legs.map(({ host, trunk, vids, error }) =>
+    ({ label: isShared(host) ? `${host} ${trunk}` : host, kind: colour(context, host), own: vids, error }));
   if (orphans.length > 0) rows.push({ label: orphanLabel, kind: "bad", own: new Set(orphans) });
-  const lane = ({ label, kind, own }, row) => {
+  const lane = ({ label, kind, own, error }, row) => {
     const y = row * step + 2;
     const runs = collapse(vids.flatMap((vid, index) => (own.has(vid) ? [index] : [])));
-    // A single VLAN among thousands still gets a visible mark.
-    const marks = runs.map(({ first, last }) => `M${x(first)} ${y}h${Math.max(x(last + 1) - x(first), kind === "bad" ? 2 : 0.5)}v16H${x(first)}z`);
+    // A few VLANs among thousands still get visible marks. Many get their true share, which shows as a shade.
+    const narrowest = runs.length < 100 ? 2 : 0;
+    const marks = runs.map(({ first, last }) => `M${x(first)} ${y}h${Math.max(x(last + 1) - x(first), narrowest)}v16H${x(first)}z`);
     return svg("g", { "data-lane": label },
       text(left - 12, y + 13, `right ${kind === "bad" ? "name bad" : ""}`, label, 22),
       svg("rect", { x: left, y, width: right - left, height: 16, class: "track" }),
       svg("path", { d: marks.join(""), class: kind }),
-      text(PEER.x, y + 13, "small", own.size ? rangeList(collapse([...own]), 3) : "none", 30));
+      text(PEER.x, y + 13, "small", own.size ? rangeList(collapse([...own]), 4) : (error ? "unknown" : "none"), 32));
   };
   const ticks = Math.min(vids.length, 12);
   const tick = (_, number) => {
