@@ -122,13 +122,15 @@ class Page:
         """Checks that some element comes to show all these words. If none does, later steps would only wait in vain."""
         def is_shown():
             return any(all(word in text for word in words) for text in self.browser.texts(selector))
-        if not wait_until(is_shown, 2 * PATIENCE, 0.3):
+        if not wait_until(is_shown, PATIENCE, 0.3):
             shown = self.browser.texts(selector)[:10] or self.browser.texts("body")
             raise LabError(f"not so: {claim}\nno {words} in {shown}\n{self.browser.complaints()}")
         self.report.check(claim, True)
 
     def go(self, view: str) -> None:
-        self.browser.click(f'nav a[href^="#{view}"]')
+        tab = f'nav a[href^="#{view}"]'
+        self.browser.click(tab)
+        wait_until(lambda: self.browser.texts(f"{tab}[aria-current]"), PATIENCE, 0.1)
 
     def picture(self, name: str) -> None:
         if folder := os.environ.get("SLUICE_LAB_SCREENSHOTS"):
@@ -146,9 +148,7 @@ def run(report: Report) -> None:
             site.announce_switch(name)
         _grpcio(report, site, python)
         _grpcurl(report, site)
-        with Browser(site.lab, site.desk, site.ca, site.bundle) as browser:
-            browser.open(site.url(GATEWAYS[1]))
-            Page(report, browser).shows("a browser with a client certificate gets in without a token", "#summary", GATEWAYS[1])
+        _certificate(report, site)
         with Browser(site.lab, site.desk, site.ca) as browser:
             page = Page(report, browser)
             browser.emulate("light")
@@ -159,9 +159,16 @@ def run(report: Report) -> None:
             _fail_over(page, site, first, second)
             _rest(report, site, python)
             site.streams.stop()
+            site.streams = None
             _markup(page, site, second)
             _all_vlans(page, site, second)
             _the_end(page, site, second)
+
+
+def _certificate(report: Report, site: Site) -> None:
+    with Browser(site.lab, site.desk, site.ca, site.bundle) as browser:
+        browser.open(site.url(GATEWAYS[1]))
+        Page(report, browser).shows("a browser with a client certificate gets in without a token", "#summary", GATEWAYS[1])
 
 
 def _sign_in(page: Page, site: Site, host: str) -> None:

@@ -162,11 +162,19 @@ function takeFilters() {
   drawFrame();
 }
 
+const isLocal = (input) => VIEWS[route.view].fields.some(({ name, isLocal }) => name === input.name && isLocal);
+
+// Text that needs a request waits for Enter.
 element("filters").addEventListener("input", ({ target }) => {
-  const { isLocal } = VIEWS[route.view].fields.find(({ name }) => name === target.name);
-  if (!isLocal && !(target instanceof HTMLSelectElement)) return;
+  if (!(target instanceof HTMLInputElement && isLocal(target))) return;
   takeFilters();
-  if (isLocal) drawView();
+  drawView();
+});
+
+element("filters").addEventListener("change", ({ target }) => {
+  if (!(target instanceof HTMLSelectElement)) return;
+  takeFilters();
+  if (isLocal(target)) drawView();
   else reload();
 });
 
