@@ -132,6 +132,20 @@ impl<W: Write> Output<W> {
         self.raw(&text)
     }
 
+    /// Writes one report of a stream: a line of JSON, or a document of YAML.
+    pub(crate) fn record<T: Serialize>(&mut self, report: &Report<'_, T>) -> Result<(), Failure> {
+        match self.format {
+            Format::Json => {
+                let line = serde_json::to_string(report.value).map_err(|error| {
+                    Failure::Encode { format: "JSON", reason: error.to_string() }
+                })?;
+                self.raw(&(escape::json(&line) + "\n"))
+            }
+            Format::Yaml => self.raw("---\n").and_then(|()| self.report(report)),
+            Format::Table | Format::Wide | Format::Name => self.report(report),
+        }
+    }
+
     /// Writes lines of text, with whatever would act on a terminal escaped.
     pub(crate) fn raw(&mut self, text: &str) -> Result<(), Failure> {
         self.bytes(escaped_lines(text, self.colour).as_bytes())

@@ -12,7 +12,7 @@ use super::End;
 use super::pcapng::Pcapng;
 use crate::args::Capture;
 use crate::failure::Failure;
-use crate::output::{Colour, Format, Output, Report, Tone, escaped_json, moment, word};
+use crate::output::{Colour, Format, Output, Report, Tone, moment, word};
 
 /// Takes frames one by one, and writes them a message at a time.
 pub(super) struct Sink {
@@ -110,16 +110,8 @@ fn unencodable(error: pcap_file::PcapError) -> Failure {
 
 /// A line of text or of JSON, or a YAML document.
 fn print<W: Write>(frame: &CapturedFrame, out: &mut Output<W>) -> Result<(), Failure> {
-    if out.format == Format::Json {
-        let json = serde_json::to_string(frame)
-            .map_err(|error| Failure::Encode { format: "JSON", reason: error.to_string() })?;
-        return out.raw(&(escaped_json(&json) + "\n"));
-    }
-    if out.format == Format::Yaml {
-        out.raw("---\n")?;
-    }
     let text = line(frame, out.colour);
-    out.report(&Report { value: frame, names: vec![frame.port.clone()], text })
+    out.record(&Report { value: frame, names: vec![frame.port.clone()], text })
 }
 
 fn line(frame: &CapturedFrame, colour: Colour) -> String {

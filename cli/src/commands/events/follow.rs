@@ -1,6 +1,6 @@
 //! `sluice events --follow`. It goes on when a daemon restarts, and says where there is a hole.
 
-use std::io::{self, Write};
+use std::io::Write;
 use std::time::Duration;
 
 use futures_util::StreamExt as _;
@@ -14,7 +14,7 @@ use crate::args::Hosts;
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Colour, Format, Output, Report, Tone, escaped_json, escaped_lines};
+use crate::output::{Format, Output, Report, Tone, tell};
 
 /// How often other hosts are asked, whose streams are not relayed, and a lost daemon is tried again.
 const PERIOD: Duration = Duration::from_millis(500);
@@ -66,18 +66,13 @@ impl Source {
     /// Says once that the host does not answer.
     fn lose(&mut self, failure: &Failure) {
         if !std::mem::replace(&mut self.is_lost, true) {
-            note(&format!("{}{}; trying again", prefix(&self.host), failure.brief()));
+            tell(&format!("{}{}; trying again", prefix(&self.host), failure.brief()));
         }
     }
 }
 
 fn prefix(host: &str) -> String {
     if host.is_empty() { String::new() } else { format!("{host}: ") }
-}
-
-fn note(text: &str) {
-    // Nobody is left to tell if stderr is closed.
-    _ = writeln!(io::stderr(), "{}", escaped_lines(text, Colour::Off));
 }
 
 /// Shows events until the reader of stdout leaves, or the user interrupts.
@@ -179,7 +174,7 @@ impl<W: Write> Printer<'_, W> {
         for (host, page) in pages {
             if page.omitted > 0 {
                 let older = super::counted(page.omitted, "older event");
-                note(&format!("-- {}{older} not shown: use --limit or --kind", prefix(host)));
+                tell(&format!("-- {}{older} not shown: use --limit or --kind", prefix(host)));
             }
             if page.restarted {
                 let hole = Hole { host, missed: None, restarted: true };
@@ -197,7 +192,7 @@ impl<W: Write> Printer<'_, W> {
         in_order_of_time(&mut events);
         for event in events {
             let text = self.style.paint(event, &self.line(&self.style.cells(event))) + "\n";
-            self.record(&Report { value: event, names: vec![event.object.clone()], text })?;
+            self.out.record(&Report { value: event, names: vec![event.object.clone()], text })?;
         }
         Ok(())
     }
@@ -213,23 +208,9 @@ impl<W: Write> Printer<'_, W> {
     fn hole(&mut self, hole: &Hole<'_>, text: &str) -> Result<(), Failure> {
         let text = format!("-- {}{text}", prefix(hole.host));
         if self.out.format == Format::Name {
-            note(&text);
+            tell(&text);
         }
         let text = self.style.colour.paint(Tone::Warning, &text) + "\n";
-        self.record(&Report { value: hole, names: Vec::new(), text })
-    }
-
-    /// One of many results: a line of JSON, or a document of YAML.
-    fn record<T: Serialize>(&mut self, report: &Report<'_, T>) -> Result<(), Failure> {
-        match self.out.format {
-            Format::Json => {
-                let line = serde_json::to_string(report.value).map_err(|error| {
-                    Failure::Encode { format: "JSON", reason: error.to_string() }
-                })?;
-                self.out.raw(&(escaped_json(&line) + "\n"))
-            }
-            Format::Yaml => self.out.raw("---\n").and_then(|()| self.out.report(report)),
-            Format::Table | Format::Wide | Format::Name => self.out.report(report),
-        }
+        self.out.record(&Report { value: hole, names: Vec::new(), text })
     }
 }
