@@ -116,8 +116,10 @@ groups:
         for: 30s
         labels: {severity: warning}
         annotations:
-          summary: "{{ $labels.interface }} of LAG {{ $labels.lag }} on {{ $labels.host }} is cabled to the wrong place"
-          description: The link leads to another switch or port channel than the other members, or back to this LAG.
+          summary: "LAG {{ $labels.lag }} on {{ $labels.host }} is miswired, so {{ $labels.interface }} is left out"
+          description: >-
+            The link leads to another switch or port channel than the members in use, or back to this LAG.
+            Compare the partners: the wrong cable may be one that is in use.
           commands: |
             sluice status --host {{ $labels.host }}
             sluice lags --host {{ $labels.host }}

@@ -34,10 +34,11 @@ METRICS, QUERIES = 7480, 9090
 EXPERIMENT = 0x88B5
 SERVER, VM, TWIN = "02:00:00:00:00:01", "02:00:00:00:00:02", "02:00:00:00:00:03"
 OTHER_SWITCH = "02:00:00:00:0b:ad"
+MEMBERS = ("eth1", "eth2", "eth3")
 # The MTU of each interface. gw-a has VMs; gw-b has a LAG to a rack.
 INTERFACES = {
     A: {"up0": 1600, "trunk": 1500, "vm1": 1500, "vm2": 1500, "vm3": 1400},
-    B: {"up0": 1600, "trunk": 1500, "eth1": 1500, "eth2": 1500, "jumbo": 9000},
+    B: {"up0": 1600, "trunk": 1500, "eth1": 1500, "eth2": 1500, "eth3": 1500, "jumbo": 9000},
 }
 # Only a NIC has a speed.
 WITHOUT_SERIES = {"sluice_interface_speed_bytes"}
@@ -60,8 +61,8 @@ FAULTS = (
           (rf"{TWIN} is flapping between accessPorts/vm[12] and accessPorts/vm[12]",)),
     Fault("vm3 has an MTU of 1400", "SluiceMtuTooSmall", A, (r"mtu_exceeded .*accessPorts/vm3", "1514 bytes", r"vm3 .* 1400 ")),
     Fault("a port has jumbo frames and the underlay has not", "SluiceUnderlayMtuTooSmall", B, (r"needs an\s+MTU\s+of\s+9050",)),
-    Fault("eth2 of the LAG ends on another switch", "SluiceLagMiswired", B,
-          (r"eth2: the link has a different partner", OTHER_SWITCH)),
+    Fault("eth3 of the LAG ends on another switch", "SluiceLagMiswired", B,
+          (rf"eth3: the link has a different partner .*{OTHER_SWITCH}",)),
 )
 
 
@@ -137,7 +138,8 @@ class Site:
             lab.on_close(port.close)
         lab.veth((self.rack, "uplink"), (self.ends, "rack"))
         self.switch = OpenVswitch(lab, types.SimpleNamespace(name="rack", namespace=self.rack, device="uplink"))
-        self.switch.vsctl("add-bond", "phy", "bond0", f"{B}-eth1", f"{B}-eth2", "lacp=active", "other_config:lacp-time=fast")
+        self.switch.vsctl("add-bond", "phy", "bond0", *(f"{B}-{member}" for member in MEMBERS), "lacp=active",
+                          "other_config:lacp-time=fast")
 
     def _gateway(self, lab: Lab, name: str, number: int) -> Gateway:
         space = lab.namespace(name)
@@ -145,7 +147,7 @@ class Site:
         address = self.management.attach(name, number, space)
         for interface, mtu in INTERFACES[name].items():
             if interface != "up0":
-                far_end = self.rack if interface.startswith("eth") else self.ends
+                far_end = self.rack if interface in MEMBERS else self.ends
                 lab.veth((space, interface), (far_end, f"{name}-{interface}"), mtu)
         interfaces = {interface: {"kind": "af_packet", "mtu": mtu} for interface, mtu in INTERFACES[name].items()}
         gateway = Gateway(lab, space, interfaces, name, number - 1, address)
@@ -169,7 +171,7 @@ class Site:
             "tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": [A, B], "bfd": {"interval": "1s", "multiplier": 5}}],
             "bridges": [{"name": "web", "vni": 5001}],
             "gatewayBridges": [{"name": "gw"}, {"name": "rack"}],
-            "lags": [{"name": "bond0", "members": [{"host": B, "interface": name} for name in ("eth1", "eth2")]}],
+            "lags": [{"name": "bond0", "members": [{"host": B, "interface": name} for name in MEMBERS]}],
             "trunks": [{"name": "t-rack", "gatewayBridge": "rack", "lag": "bond0"},
                        *({"name": f"t-{name}", "gatewayBridge": "gw", "host": name, "interface": "trunk"} for name in (A, B))],
             "vlanLinks": [{"gatewayBridge": "gw", "vid": 100, "bridge": "web"},
@@ -180,10 +182,10 @@ class Site:
         for _ in range(20):
             self.server.send(ethernet(BROADCAST, SERVER, EXPERIMENT, tags=[Tag(300)]))
             self.vm1.send(ethernet(BROADCAST, VM, EXPERIMENT, bytes(1500)))
-        self.switch.vsctl("del-bond-iface", f"{B}-eth2")
+        self.switch.vsctl("del-bond-iface", f"{B}-eth3")
         self.switch.vsctl(
             "add-br", "other", "--", "set", "bridge", "other", "datapath_type=netdev",
-            f"other_config:hwaddr={OTHER_SWITCH}", "--", "add-port", "other", f"{B}-eth2", "lacp=active",
+            f"other_config:hwaddr={OTHER_SWITCH}", "--", "add-port", "other", f"{B}-eth3", "lacp=active",
             "other_config:lacp-time=fast")
         storage = {"name": "storage", "bridge": "web", "host": B, "interface": "jumbo"}
         self.gateways[B].apply(json.dumps({"accessPorts": [storage]}))
@@ -219,7 +221,9 @@ def _healthy(report: Report, prometheus: Prometheus) -> None:
     _holds(report, prometheus, "both gateways and the witness are scraped, and each reaches three voters",
            "sluice_cluster_voters_reachable", {A: 3, B: 3, WITNESS: 3})
     _holds(report, prometheus, "the tunnels are up", "sluice_tunnel_up", {A: 1, B: 1})
-    _holds(report, prometheus, "both members of the LAG are in use", "sluice_lag_members_active", {B: 2})
+    _holds(report, prometheus, "all members of the LAG are in use", "sluice_lag_members_active", {B: 3})
+    _holds(report, prometheus, "both gateways have timed their compiles and their programming",
+           "sgn(sluice_compile_duration_seconds_sum * sluice_programming_duration_seconds_sum)", {A: 1, B: 1})
     _holds(report, prometheus, "no gateway has a warning or an error",
            'sum by (host) (sluice_conditions{severity!="info"})', {A: 0, B: 0})
     report.check("and no alert fires", not prometheus.firing(), prometheus.firing())
