@@ -105,12 +105,14 @@ events! {
         /// This host has lost its leases.
         Fenced = "fenced",
     }
-    /// The VLANs that a trunk of this host forwards.
+    /// Which trunk forwards a VLAN.
     Forwarding = "forwarding" {
-        /// It forwards more.
+        /// A trunk of this host forwards more VLANs.
         ForwardingStarted = "started",
         /// It forwards fewer.
         ForwardingStopped = "stopped",
+        /// This host reaches VLANs, and their MACs, by another trunk or host.
+        Rerouted = "rerouted",
     }
     /// A condition of `sluice status`.
     Condition = "condition" {

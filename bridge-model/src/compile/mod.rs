@@ -28,7 +28,7 @@ pub use elected::forwarders;
 pub use error::{CompileError, Hosts, Note};
 pub use groups::{FloodGroup, FloodGroups};
 pub use mirrors::MirrorTable;
-pub use numbering::{Domain, Location, Numbering, Place};
+pub use numbering::{Domain, Location, Numbering, Place, ReroutedSegment};
 pub use passing::{PassingRole, PassingTable};
 pub use redirect::Redirect;
 pub use scope::Scope;

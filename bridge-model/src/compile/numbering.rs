@@ -110,6 +110,19 @@ pub struct Location {
     pub inner_vid: Option<VlanId>,
 }
 
+/// A segment that is reached by another port than before, and keeps its MACs.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ReroutedSegment<'a> {
+    /// Its gateway bridge.
+    pub gateway_bridge: &'a Name,
+    /// The VID of its outer tag.
+    pub vid: VlanId,
+    /// The port before.
+    pub from: &'a Name,
+    /// The port now.
+    pub to: &'a Name,
+}
+
 /// Fids of one transparent bridge.
 pub(super) const TRANSPARENT_WIDTH: u16 = 4096;
 /// Transparent bridges on one host: their fids are the upper ones, 4096 each.
@@ -242,6 +255,34 @@ impl Numbering {
         };
         let port = place.port().or_else(|| numbered.segments.get(&member))?.clone();
         Some(Location { owner: numbered.domain.owner().clone(), port, vid, inner_vid })
+    }
+
+    /// The gateway bridge, if a pair of numbers stands for one of its segments.
+    pub fn segment_of(&self, fid: Fid, member: MemberId) -> Option<&Name> {
+        match self.numbered(fid)?.1.places.get(&member)? {
+            Place::Segment { gateway_bridge, .. } => Some(gateway_bridge),
+            Place::Access(_) | Place::Trunk { .. } | Place::Peer(_) => None,
+        }
+    }
+
+    /// The segments that have kept their numbers since `before`, and have another port.
+    pub fn rerouted<'a>(&'a self, before: &'a Self) -> Vec<ReroutedSegment<'a>> {
+        let mut rerouted = Vec::new();
+        for (fid, now) in &self.fids {
+            let Some(was) = before.fids.get(fid).filter(|was| !Arc::ptr_eq(was, now)) else {
+                continue;
+            };
+            for (member, to) in &now.segments {
+                if let Some(from) = was.segments.get(member)
+                    && from != to
+                    && let Some(Place::Segment { gateway_bridge, vid, .. }) = now.places.get(member)
+                    && was.places.get(member) == now.places.get(member)
+                {
+                    rerouted.push(ReroutedSegment { gateway_bridge, vid: *vid, from, to });
+                }
+            }
+        }
+        rerouted
     }
 
     /// Whether a pair of numbers stands for a place in `scope`.

@@ -263,9 +263,17 @@ def _cluster(report: Report, pair: Pair) -> None:
     wait_until(pair.is_redundant, PATIENCE, 0.2)
     holder = pair.holder()
     first, second = (pair.gateways[name] for name in sorted(GATEWAYS, key=lambda name: name != holder))
+    with inside(pair.stations), socket.socket(socket.AF_PACKET, socket.SOCK_RAW) as sender:
+        sender.sendto(frame(q(100), src=ROAMER), ("server", 0))
+    _expect(report, compute, "mac learned", f"{ROAMER} learned on @{first.name}")
     undo = pair.drain(first.name)
     _expect(report, second, "takeover switchover", f"took over from {first.name}")
     _expect(report, first, "forwarding stopped", "no longer forwards VLAN 100")
+    _expect(report, compute, "forwarding rerouted", f"@{second.name} replaces @{first.name} as the way to VLAN 100")
+    shown = compute.cli("fdb", "history", ROAMER).stdout
+    report.block(shown)
+    report.check("the history of a MAC in that VLAN has the takeover as a move",
+                 ("moved", "forwarder_change") in _history(compute, ROAMER) and f"now on @{second.name} VLAN 100" in shown)
     undo()
     wait_until(pair.is_redundant, PATIENCE, 0.2)
     time.sleep(3)

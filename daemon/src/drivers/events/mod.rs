@@ -2,15 +2,17 @@
 
 mod macs;
 
+use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
 use bridge_model::topology::{Kind, ObjectRef, VlanSet};
+use bridge_model::types::Name;
 
 use self::macs::MacNamer;
-use crate::state::events::{Body, Detail, Event, EventType, News};
+use crate::state::events::{Body, Detail, Event, EventType, News, Reroute, port_object};
 use crate::state::{Shared, SiteView};
 
 /// How long the thread sleeps between two turns.
@@ -56,6 +58,7 @@ fn turn(shared: &Shared, macs: &mut MacNamer) {
             News::Publication(publication) => {
                 macs.record(&publication.before, &publication.history, log);
                 let mut events = forwarding(&publication.before, &publication.after);
+                events.extend(reroutes(&publication.before, &publication.after));
                 events.extend(macs.follow(&publication));
                 events.iter().for_each(Event::log);
                 events
@@ -95,6 +98,33 @@ fn forwarding(before: &SiteView, after: &SiteView) -> Vec<Event> {
             let event = Event::new(what, trunk.object().to_string(), message);
             events.push(event.related([gateway]).detail(Detail::Vids(Box::new(vids))));
         }
+    }
+    events
+}
+
+/// The VLANs that this host reaches by another port than before.
+fn reroutes(before: &SiteView, after: &SiteView) -> Vec<Event> {
+    let mut ways: BTreeMap<[&Name; 3], VlanSet> = BTreeMap::new();
+    for segment in after.numbering.rerouted(&before.numbering) {
+        ways.entry([segment.gateway_bridge, segment.from, segment.to])
+            .or_default()
+            .insert(segment.vid);
+    }
+    let mut events = Vec::new();
+    for ([gateway, from, to], vids) in ways {
+        let message = format!("{to} replaces {from} as the way to {}", vlans(&vids));
+        let object = ObjectRef::new(Kind::GatewayBridge, gateway).to_string();
+        let to_object = port_object(after, to);
+        let related = [port_object(before, from).to_string(), to_object.to_string()];
+        let reroute = Reroute {
+            gateway: gateway.clone(),
+            vids,
+            from: from.clone(),
+            to: to.clone(),
+            to_object,
+        };
+        let event = Event::new(EventType::Rerouted, object, message).related(related);
+        events.push(event.detail(Detail::Reroute(Box::new(reroute))));
     }
     events
 }

@@ -62,6 +62,7 @@ impl Filter {
         let has_vid = |vid| match &event.detail {
             Detail::Takeover(takeover) => takeover.vids.contains(vid),
             Detail::Vids(vids) => vids.contains(vid),
+            Detail::Reroute(reroute) => reroute.vids.contains(vid),
             Detail::None | Detail::Condition(_) => false,
         };
         let concerns = |wanted: &str| {

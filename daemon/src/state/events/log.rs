@@ -80,7 +80,7 @@ pub enum Body {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Entry {
     /// Its number in its lane.
-    number: u64,
+    pub(super) number: u64,
     /// Its place among the events of all lanes.
     pub order: u64,
     /// When it happened.

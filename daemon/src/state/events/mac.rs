@@ -22,6 +22,8 @@ pub struct Place {
     pub object: ObjectRef,
     /// The VID on a trunk; in a transparent bridge, that of the payload.
     pub vid: Option<VlanId>,
+    /// The gateway bridge, if the place is a VLAN of it by whichever port: a takeover then changes `port`.
+    pub segment: Option<Name>,
 }
 
 impl Place {
@@ -32,14 +34,26 @@ impl Place {
             Domain::Bridge(name) | Domain::Transparent(name) => ObjectRef::new(Kind::Bridge, name),
             Domain::Transit(name, _) => ObjectRef::new(Kind::GatewayBridge, name),
         };
-        let (topology, port) = (&site.topology, location.port);
-        let object = match port.peer() {
-            Some(peer) if topology.tunnels.contains_key(peer) => ObjectRef::new(Kind::Tunnel, peer),
-            Some(peer) => ObjectRef::new(Kind::Host, peer),
-            None if topology.trunks.contains_key(&port) => ObjectRef::new(Kind::Trunk, &port),
-            None => ObjectRef::new(Kind::AccessPort, &port),
-        };
-        Some(Self { bridge, port, object, vid: location.vid })
+        let (object, segment) =
+            (port_object(site, &location.port), site.numbering.segment_of(fid, member));
+        Some(Self {
+            bridge,
+            port: location.port,
+            object,
+            vid: location.vid,
+            segment: segment.cloned(),
+        })
+    }
+}
+
+/// The trunk, access port, host or tunnel of a bridge port.
+pub fn port_object(site: &SiteView, port: &Name) -> ObjectRef {
+    let topology = &site.topology;
+    match port.peer() {
+        Some(peer) if topology.tunnels.contains_key(peer) => ObjectRef::new(Kind::Tunnel, peer),
+        Some(peer) => ObjectRef::new(Kind::Host, peer),
+        None if topology.trunks.contains_key(port) => ObjectRef::new(Kind::Trunk, port),
+        None => ObjectRef::new(Kind::AccessPort, port),
     }
 }
 

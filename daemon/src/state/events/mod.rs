@@ -11,6 +11,7 @@
 mod filter;
 mod log;
 mod mac;
+mod reroute;
 
 use std::sync::Arc;
 
@@ -22,7 +23,8 @@ use parking_lot::{Mutex, RwLock};
 
 pub use self::filter::Filter;
 pub use self::log::{Batch, Body, Cursor, Entry, Lane, Log, Missed, NotACursor};
-pub use self::mac::{Cause, MacEvent, Place};
+pub use self::mac::{Cause, MacEvent, Place, port_object};
+pub use self::reroute::{Reroute, with_reroutes};
 use crate::state::SiteView;
 use crate::state::clock::Clock;
 use crate::state::conditions::{Reason, Severity};
@@ -61,6 +63,8 @@ pub enum Detail {
     Takeover(Box<Takeover>),
     /// The VIDs that a trunk has started or stopped to forward.
     Vids(Box<VlanSet>),
+    /// The VLANs that are reached by another port.
+    Reroute(Box<Reroute>),
 }
 
 impl Event {

@@ -14,6 +14,7 @@ fn mac(what: EventType, mac: u64) -> Body {
         port: "t0".parse().unwrap(),
         object: ObjectRef::new(Kind::Trunk, "t0"),
         vid: VlanId::new(10).ok(),
+        segment: "gw".parse().ok(),
     });
     let mac = MacAddr::from_u64(mac);
     Body::Mac(MacEvent { what, cause: Cause::Frame, mac, at, moved_from: None })
@@ -109,6 +110,34 @@ fn a_cursor_is_read_back_and_one_of_an_earlier_daemon_is_recognised() {
     for bad in [text.as_str(), "", "7", "7.0", "7.x", "newest"] {
         assert_eq!(empty.cursor(bad), Err(NotACursor), "{bad}");
     }
+}
+
+#[test]
+fn a_takeover_is_a_move_in_the_history_of_the_macs_that_its_vlan_has_then() {
+    let reroute = |vid: u16| {
+        let reroute = Reroute {
+            gateway: "gw".parse().unwrap(),
+            vids: VlanId::new(vid).into_iter().collect(),
+            from: "t0".parse().unwrap(),
+            to: "t1".parse().unwrap(),
+            to_object: ObjectRef::new(Kind::Trunk, "t1"),
+        };
+        let event = Event::new(EventType::Rerouted, "gatewayBridges/gw", "");
+        Body::Event(Arc::new(event.detail(Detail::Reroute(Box::new(reroute)))))
+    };
+    let (learned, aged) = (mac(EventType::MacLearned, 1), mac(EventType::MacAged, 1));
+    let mut log = Log::new(WallTime(0));
+    let bodies = [learned.clone(), aged, reroute(10), learned, reroute(20), reroute(10)];
+    for (time, body) in (0..).zip(bodies) {
+        log.push(WallTime(time), body);
+    }
+
+    let history = with_reroutes(read(&log, log.start(), &Filter::default()).entries);
+
+    assert_eq!(history.iter().map(|entry| entry.time.0).collect::<Vec<_>>(), [0, 1, 3, 5]);
+    let Body::Mac(moved) = &history[3].body else { panic!("{history:?}") };
+    let told = "moved from t0 VLAN 10 to t1 VLAN 10: the designated forwarder changed";
+    assert!(moved.to_string().ends_with(told), "{moved}");
 }
 
 #[test]

@@ -70,8 +70,7 @@ fn history(
     let bridge = field::optional_name("bridge", &request.bridge)?;
     let most = field::page_len("limit", request.limit)?;
     let filter = Filter { mac: Some(mac.get()), bridge: bridge.clone(), ..Filter::default() };
-    let newest =
-        Reader::at_start(Arc::clone(shared), filter).newest(Limits { all: most, macs: most });
+    let newest = Reader::at_start(Arc::clone(shared), filter).history(most);
     let (complete_since, missed) = shared.events.log.read().mac_losses();
     Ok(v1::ListMacHistoryResponse {
         events: newest.events,

@@ -11,7 +11,7 @@ use proto::{field, v1};
 use super::wire;
 use crate::api::service::paging::fitting;
 use crate::state::Shared;
-use crate::state::events::{Batch, Body, Cursor, Entry, Filter};
+use crate::state::events::{Batch, Body, Cursor, Entry, EventType, Filter, with_reroutes};
 
 /// The cursor of the first event that is kept.
 const OLDEST: &str = "oldest";
@@ -24,6 +24,13 @@ pub(super) struct Limits {
     pub(super) all: usize,
     /// Of these, about single MACs.
     pub(super) macs: usize,
+}
+
+/// The newest entries that match.
+struct Found {
+    batch: Batch,
+    /// How many older ones match too.
+    older: u64,
 }
 
 #[derive(Debug)]
@@ -95,11 +102,26 @@ impl Reader {
 
     /// The newest events.
     pub(super) fn newest(mut self, limits: Limits) -> v1::ListEventsResponse {
+        let found = self.gather(limits);
+        self.answer(&found, limits.all)
+    }
+
+    /// The same of a filter for one MAC, with the takeovers that have moved it.
+    pub(super) fn history(mut self, most: usize) -> v1::ListEventsResponse {
+        let filter = Filter { actions: vec![EventType::Rerouted.action()], ..Filter::default() };
+        let mut reroutes = Self::at_start(Arc::clone(&self.shared), filter);
+        let reroutes = reroutes.gather(Limits { all: usize::MAX, macs: 0 }).batch.entries;
+        let mut found = self.gather(Limits { all: most, macs: most });
+        found.batch.entries.extend(reroutes);
+        found.batch.entries = with_reroutes(std::mem::take(&mut found.batch.entries));
+        self.answer(&found, most)
+    }
+
+    fn gather(&mut self, limits: Limits) -> Found {
         let (end, mut batch) = (self.end(), Batch::default());
-        let (mut macs, mut others, mut matches) = (VecDeque::new(), VecDeque::new(), 0);
+        let (mut macs, mut others, mut older) = (VecDeque::new(), VecDeque::new(), 0);
         while self.cursor != end {
             self.step(&end, usize::MAX, &mut batch);
-            matches += batch.entries.len();
             for entry in batch.entries.drain(..) {
                 let (kept, most) = match entry.body {
                     Body::Mac(_) => (&mut macs, limits.macs.min(limits.all)),
@@ -108,17 +130,23 @@ impl Reader {
                 kept.push_back(entry);
                 if kept.len() > most {
                     kept.pop_front();
+                    older += 1;
                 }
             }
         }
-        let mut entries: Vec<Entry> = macs.into_iter().chain(others).collect();
-        entries.sort_by_key(|entry| entry.order);
-        let newest_first = entries.iter().rev().take(limits.all);
+        batch.entries = macs.into_iter().chain(others).collect();
+        batch.entries.sort_by_key(|entry| entry.order);
+        Found { batch, older }
+    }
+
+    /// The newest of what was found, at most `most`.
+    fn answer(&mut self, found: &Found, most: usize) -> v1::ListEventsResponse {
+        let newest_first = found.batch.entries.iter().rev().take(most);
         let mut events: Vec<v1::Event> = newest_first.map(|entry| self.to_wire(entry)).collect();
         events.truncate(fitting(&events));
         events.reverse();
-        let omitted = (matches - events.len()) as u64;
-        v1::ListEventsResponse { omitted, ..self.response(events, &batch) }
+        let omitted = found.older + (found.batch.entries.len() - events.len()) as u64;
+        v1::ListEventsResponse { omitted, ..self.response(events, &found.batch) }
     }
 
     fn response(&mut self, mut events: Vec<v1::Event>, batch: &Batch) -> v1::ListEventsResponse {

@@ -82,6 +82,7 @@ pub(super) fn event(host: &Name, entry: &Entry) -> v1::Event {
                 Detail::Condition(reason) => reason.word().clone_into(&mut wire.condition),
                 Detail::Takeover(takeover) => wire.takeover = Some(takeovers::to_wire(takeover)),
                 Detail::Vids(vids) => wire.vids = proto::resource::ranges(vids),
+                Detail::Reroute(reroute) => wire.vids = proto::resource::ranges(&reroute.vids),
             }
             wire
         }
