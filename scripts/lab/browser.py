@@ -39,7 +39,7 @@ class Browser:
         run_ahead(self._driver.pid)
         if not wait_until(self._is_ready, PATIENCE, 0.1):
             raise LabError("chromedriver does not answer")
-        options = {
+        options: dict[str, object] = {
             "binary": shutil.which("chromium"),
             "args": [*_FLAGS, f"--user-data-dir={home / 'profile'}", *(["--no-sandbox"] if os.geteuid() == 0 else [])],
             # In place of the dialogue in which a user picks the certificate.
@@ -100,7 +100,8 @@ class Browser:
     def texts(self, selector: str) -> list[str]:
         """The text of each visible element that matches, with single spaces between its parts."""
         script = """[...document.querySelectorAll(arguments[0])].filter((one) => one.checkVisibility())
-            .map((one) => one.innerText ?? [...one.querySelectorAll("text")].map((text) => text.lastChild?.textContent).join(" "))"""
+            .map((one) => one.innerText
+                ?? [...one.querySelectorAll("text")].map((text) => text.lastChild?.textContent).join(" "))"""
         return [" ".join(text.split()) for text in self.evaluate(script, selector)]
 
     def emulate(self, scheme: str, width: int = 1280, height: int = 800) -> None:

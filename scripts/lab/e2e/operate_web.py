@@ -223,7 +223,8 @@ def _fail_over(page: Page, site: Site, first: str, second: str) -> None:
     site.settle()
     moved = len(site.vids(first))
     restart = site.kill(first)
-    page.shows(f"{first} is killed: the topology follows", f'[data-trunk^="{second}/"]', f"forwards {len(FIRST_VIDS)} VLANs")
+    page.shows(f"{first} is killed: the topology follows", f'[data-trunk^="{second}/"]',
+               f"forwards {len(FIRST_VIDS)} VLANs")
     page.shows("and says that it does not answer", f'[data-host="{first}"]', "no answer")
     page.shows("and that the other one is now a single point of failure", ".caution", "Not redundant", second)
     page.picture("killed")
@@ -246,7 +247,8 @@ def _markup(page: Page, site: Site, host: str) -> None:
     for view in ("ports", "vlans", "overview"):
         page.go(view)
         page.shows(f"markup in a description is text in the view {view}", ".description", MARKUP)
-        page.report.check("and makes no element", page.browser.evaluate("document.querySelector('#view :is(img, script)')") is None)
+        made = page.browser.evaluate("document.querySelectorAll('#view :is(img, script)').length")
+        page.report.check("and makes no element", made == 0)
     page.shows("so is markup in an LLDP name", f'[data-trunk^="{host}/"]', MARKUP)
     page.browser.emulate("light", 390, 844)
     page.report.check("the page fits a phone", page.browser.evaluate("document.documentElement.scrollWidth") <= 390)
@@ -307,7 +309,8 @@ def _rest(report: Report, site: Site, python: str) -> None:
         answers.append((content["application/json"]["schema"], answer))
         refused += [(path, answer)] if code != 200 else []
         open_to_all += [path] if site.get(path, token=False)[0] != 401 else []
-    report.check(f"a viewer can read each of the {len(answers)} routes that answer with JSON", len(answers) > 15 and not refused, refused)
+    report.check(f"a viewer can read each of the {len(answers)} routes that answer with JSON",
+                 len(answers) > 15 and not refused, refused)
     report.check("and a stranger none", not open_to_all, open_to_all)
     report.check("`host` names the member that answers", site.get(f"/v1/status?host={COMPUTE}")[1].get("host") == COMPUTE)
     for path, expected, words in (("/v1/status?host=gw-c", 404, "no member"), ("/v1/macs?vlan=1", 400, "not known here"),
@@ -316,7 +319,8 @@ def _rest(report: Report, site: Site, python: str) -> None:
         answers.append(({"$ref": "#/components/schemas/Error"}, answer))
         report.check(f"{path} is refused with the reason", code == expected and words in answer["error"]["message"], answer)
     done = execute(python, "-c", VALIDATOR, input=json.dumps([description, answers]), check=False, timeout=120)
-    report.check("the OpenAPI description is valid, and all these answers are as it says", done.returncode == 0, done.stderr[-3000:])
+    report.check("the OpenAPI description is valid, and all these answers are as it says",
+                 done.returncode == 0, done.stderr[-3000:])
 
 
 def _grpcio(report: Report, site: Site, python: str) -> None:

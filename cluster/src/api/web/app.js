@@ -27,7 +27,7 @@ const element = (id) => document.getElementById(id);
 let route;
 /** From the last answers: `{cluster, gateways, at}`. */
 let site;
-/** What the view has loaded: `{data}` or `{error}`. */
+/** What the view has loaded: `{data, at}` or `{error, at}`. */
 let loaded;
 let timer;
 /** Counts refreshes. One that a newer one has overtaken is dropped. */
@@ -65,7 +65,7 @@ async function read(isWanted) {
       throw error;
     });
     if (!isWanted()) return;
-    loaded = result;
+    loaded = { ...result, at: found.at };
     drawView();
   }
   showTrouble(undefined);
@@ -82,7 +82,7 @@ function showTrouble(error) {
   patch(element("summary"), badge("bad", "no answer"));
   patch(element("silence"), [
     html("b", {}, error instanceof Silent ? `${name} does not answer. ` : `The page cannot be refreshed: ${error.message}. `),
-    site && `What you see is from ${clock(site.at)}. `,
+    loaded && `What you see is from ${clock(loaded.at)}. `,
     "The page keeps trying.",
     others.length > 0 && ` ${others.join(" or ")} may serve the same page.`,
   ]);
