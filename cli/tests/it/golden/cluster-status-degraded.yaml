@@ -17,6 +17,8 @@ members:
   announcedMacs: "0"
   reachable: true
   supportedLogVersion: 2
+  health: HEALTH_UNSPECIFIED
+  findings: []
   forwardedVlans: 3
   takeovers: []
 - name: gw-b
@@ -31,6 +33,8 @@ members:
   announcedMacs: "1204"
   reachable: false
   supportedLogVersion: 2
+  health: HEALTH_UNSPECIFIED
+  findings: []
   forwardedVlans: 0
   takeovers: []
 - name: w1
@@ -44,6 +48,8 @@ members:
   announcedMacs: "0"
   reachable: false
   supportedLogVersion: 2
+  health: HEALTH_UNSPECIFIED
+  findings: []
   takeovers: []
 health: HEALTH_UNAVAILABLE
 notes:

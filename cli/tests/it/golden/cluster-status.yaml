@@ -18,6 +18,8 @@ members:
   announcedMacs: "0"
   reachable: true
   supportedLogVersion: 2
+  health: HEALTH_UNSPECIFIED
+  findings: []
   forwardedVlans: 3
   takeovers: []
 - name: gw-b
@@ -33,6 +35,8 @@ members:
   announcedMacs: "1204"
   reachable: true
   supportedLogVersion: 2
+  health: HEALTH_UNSPECIFIED
+  findings: []
   forwardedVlans: 0
   takeovers: []
 - name: w1
@@ -47,6 +51,8 @@ members:
   announcedMacs: "0"
   reachable: true
   supportedLogVersion: 2
+  health: HEALTH_UNSPECIFIED
+  findings: []
   takeovers: []
 health: HEALTH_OK
 notes: []

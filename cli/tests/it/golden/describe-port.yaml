@@ -35,6 +35,8 @@ resource:
     nativeEgress: NATIVE_EGRESS_UNSPECIFIED
     bpduGuard: false
     rootGuard: false
+    mirrorTo: ""
+    mirrorDirection: TRAFFIC_DIRECTION_UNSPECIFIED
 port:
   name: trunks/trunk0
   role: ROLE_TRUNK

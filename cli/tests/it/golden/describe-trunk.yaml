@@ -37,4 +37,6 @@ resource:
     nativeEgress: NATIVE_EGRESS_UNSPECIFIED
     bpduGuard: false
     rootGuard: false
+    mirrorTo: ""
+    mirrorDirection: TRAFFIC_DIRECTION_UNSPECIFIED
 referrers: []

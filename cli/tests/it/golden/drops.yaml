@@ -13,6 +13,13 @@ drops:
     time: "2026-11-18T11:08:20+00:00"
     summary: an ARP request
     interface: eth1
+  unknownVlans:
+  - vid: 300
+    frames: "1200"
+    stacked: false
+  - vid: 30
+    frames: "4"
+    stacked: true
 - reason: hairpin
   stage: forward
   severity: expected
@@ -21,6 +28,7 @@ drops:
   framesPerSecond: 0.0
   meaning: The destination is known behind the port that the frame came in by.
   remedy: Nothing, as a rule.
+  unknownVlans: []
 accounting:
   total:
     received: "1500"

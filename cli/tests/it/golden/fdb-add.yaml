@@ -5,3 +5,4 @@ mac:
   vid: 10
   addresses: []
 revision: "58"
+notes: []

@@ -25,5 +25,7 @@ resources:
     interface: vm1
     admin: ADMIN_STATE_DOWN
     bpduGuard: false
+    mirrorTo: ""
+    mirrorDirection: TRAFFIC_DIRECTION_UNSPECIFIED
 nextPageToken: ""
 revision: "57"

@@ -34,3 +34,5 @@ trunk:
   nativeEgress: NATIVE_EGRESS_UNSPECIFIED
   bpduGuard: false
   rootGuard: false
+  mirrorTo: ""
+  mirrorDirection: TRAFFIC_DIRECTION_UNSPECIFIED

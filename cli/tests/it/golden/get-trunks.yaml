@@ -35,6 +35,8 @@ resources:
     nativeEgress: NATIVE_EGRESS_UNSPECIFIED
     bpduGuard: false
     rootGuard: false
+    mirrorTo: ""
+    mirrorDirection: TRAFFIC_DIRECTION_UNSPECIFIED
 - name: trunks/trunk1
   status:
     revision: "57"
@@ -73,5 +75,7 @@ resources:
     nativeEgress: NATIVE_EGRESS_UNSPECIFIED
     bpduGuard: false
     rootGuard: false
+    mirrorTo: ""
+    mirrorDirection: TRAFFIC_DIRECTION_UNSPECIFIED
 nextPageToken: ""
 revision: "57"

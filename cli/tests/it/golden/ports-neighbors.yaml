@@ -8,3 +8,10 @@ neighbors:
   systemDescription: "switch\e[2J of\nmany lines"
   lastSeen: 12s
   ttl: 120s
+  capabilities:
+  - bridge
+  - router
+  managementAddresses:
+  - "192.0.2.7"
+  nativeVid: 1
+  maxFrameOctets: 9216

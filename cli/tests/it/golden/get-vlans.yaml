@@ -1,0 +1,17 @@
+vlans:
+- name: vlanLinks/gw/10
+  gatewayBridge: gw
+  vid: 10
+  innerVid: null
+  bridge: web
+  vni: null
+  status: active
+  trunks:
+  - trunk0
+  nativeOn: []
+  forwardingTrunks:
+  - trunk0
+  accessPorts:
+  - p1
+  description: ""
+revision: "57"
