@@ -85,14 +85,17 @@ fn the_descriptor_set_names_every_file_it_needs_and_every_service() {
         "GatewayCapture",
         "GatewayCluster",
         "GatewayConfig",
+        "GatewayCounters",
         "GatewayCredentials",
         "GatewayEvents",
         "GatewayInterfaces",
+        "GatewayLags",
         "GatewayState",
         "GatewaySuppression",
         "GatewayTrace",
         "Peer",
         "Admission",
+        "Relay",
     ];
     assert_eq!(services, all);
 }
