@@ -214,7 +214,8 @@ def _views(page: Page, site: Site, forwarder: str) -> None:
     page.shows("a whole one, as a switch prints it, has its history too", ".card", f"History of {STATION}", f"VLAN {VID}")
     page.picture("macs")
     page.go("drops")
-    page.shows("a frame of a VLAN without a link is among the drops", "tbody tr", forwarder, "config", f"VLAN {UNLINKED}: 1 frame")
+    page.shows("a frame of a VLAN without a link is among the drops", "tbody tr", forwarder, "config",
+               f"VLAN {UNLINKED}: 1 frame")
     page.picture("drops")
 
 

@@ -6,7 +6,7 @@ import { clock, count, duration, plural, preciseClock, vlanList } from "./format
 import { colour } from "./site.js";
 import { badge, card, missing, pagedTable, picture, prose, quiet, table, text, tone } from "./widgets.js";
 
-const KINDS = "host,link,lag,tunnel,condition";
+const KINDS = "host,site,link,lag,tunnel,condition";
 const EVENTS = 300;
 const TAKEOVERS_LISTED = 50;
 
@@ -103,7 +103,7 @@ function render(context, answers) {
       missing(answers), timeline(context, moves, events, since)),
     card("Fail-overs and switchovers", moves.length > TAKEOVERS_LISTED && `the latest ${TAKEOVERS_LISTED} of ${count(moves.length)}`,
       takeoverTable(context, moves.slice(0, TAKEOVERS_LISTED), [{ title: "Outcome", cell: outcome }])),
-    card("Events of the gateways", `the latest ${EVENTS} of each, without those of MACs`, pagedTable(context, columns, events, "Nothing has happened.")),
+    card("Events of the gateways", `the latest ${EVENTS} of each`, pagedTable(context, columns, events, "Nothing has happened.")),
   ];
 }
 
