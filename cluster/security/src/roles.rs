@@ -171,7 +171,7 @@ mod tests {
     fn methods_whose_name_says_that_they_read_are_for_viewers_and_no_others_are() {
         for path in public_methods().iter().filter(|path| path.starts_with("/sluice.v1.")) {
             let method = path.rsplit('/').next().unwrap();
-            let reads = ["Get", "List", "Export", "Watch", "HashState"];
+            let reads = ["Get", "List", "Export", "Watch", "HashState", "Trace"];
             let reads = reads.iter().any(|verb| method.starts_with(verb));
 
             assert_eq!(needed(path) == Some(Viewer), reads, "{path}");

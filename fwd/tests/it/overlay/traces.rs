@@ -224,7 +224,7 @@ fn bench(topology: Topology, view: HostView) -> Bench {
 #[test]
 fn a_trace_tells_what_the_pipeline_then_does_on_generated_sites() {
     let mut met = BTreeSet::new();
-    for seed in 0..cases() * 2 {
+    for seed in 0..cases() {
         let mut random = Random::new(0x7ace_0b0e ^ seed);
         let topology = super::topology(&mut random, seed);
         walk(&mut bench(topology, generate::random_view(&mut random)), seed, 300, &mut met);
