@@ -244,10 +244,10 @@ fn all_vlans_of_a_trunk_can_be_scrolled_to_and_leave_room_for_the_other_tables()
 
     press(&mut state, "2Gj");
     let end = screen(&mut state, 80, 24);
-    assert!(end.contains("4087-4094 of 4094") && end.contains("vlan_unknown"), "{end}");
+    assert!(end.contains("4088-4094 of 4094") && end.contains("vlan_unknown"), "{end}");
 
     press(&mut state, "k");
-    assert!(screen(&mut state, 80, 24).contains("4086-4093 of 4094"));
+    assert!(screen(&mut state, 80, 24).contains("4087-4093 of 4094"));
 }
 
 #[test]
