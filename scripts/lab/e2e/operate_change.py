@@ -1,5 +1,7 @@
 """Everyday changes from the command line, on a gateway whose trunk is a LAG to Open vSwitch with lldpd beside it."""
 
+import contextlib
+import http.client
 import json
 import os
 import pathlib
@@ -10,11 +12,12 @@ import shutil
 import subprocess
 from typing import Any
 
-from ..netns import PATIENCE, Lab, wait_until
+from ..netns import PATIENCE, Lab, inside, wait_until
 from ..report import Report
 from .aggregation import MEMBERS, SITE, VID, Network
 
 _MAC = "52:54:00:00:00:77"
+_METRICS = ("127.0.0.1", 7480)
 _HABIT = "accessPorts: [{name: p1, bridge: web, admin: down}]"
 _KINDS = ("hosts", "bridges", "gatewayBridges", "lags", "trunks", "vlanLinks", "accessPorts", "staticMacs")
 
@@ -67,6 +70,8 @@ class _Operator:
 def run(report: Report) -> None:
     with Lab() as lab:
         me = _Operator(report, lab)
+        with pathlib.Path(me.gateway.node_file).open("a", encoding="utf-8") as node_file:
+            node_file.write('[metrics]\nlisten = "{}:{}"\n'.format(*_METRICS))
         me.gateway.start(SITE)
         report.check("the trunk and the access port forward", me.gateway.wait_link_up(2, 30), me.run("status").stdout)
         for topic in (_views, _clear, _shut, _create, _ranges, _edit, _seeds, _round_trip, _static_lag, _watch):
@@ -105,13 +110,19 @@ def _clear(me: _Operator) -> None:
         vlans = me.json("ports trunk0 --vlans")["ports"][0]["vlans"]
         return counts | {"vlan": sum(int(vlan["counters"]["rxPackets"]) for vlan in vlans)}
 
+    def scraped() -> dict[str, float]:
+        with inside(me.net.space), contextlib.closing(http.client.HTTPConnection(*_METRICS, timeout=PATIENCE)) as connection:
+            connection.request("GET", "/metrics")
+            text = connection.getresponse().read().decode()
+        return {series: float(value) for series, value in re.findall(r"^(\w+_total\S*) (\S+)$", text, re.MULTILINE)}
+
     def ping(count: int) -> None:
         me.lab.execute(me.net.machine.namespace, "ping", "-q", "-c", str(count), "-i", "0.002", "-W", "1", me.net.server.v4,
                        check=False)
 
     ping(200)
     me.expect("clear counters p1 p9", "p9 of this host does not exist", code=3)
-    before, accounted = received(), me.gateway.accounting()
+    before, accounted, exported = received(), me.gateway.accounting(), scraped()
     me.expect("clear counters p1", "cleared the counters of accessPorts/p1, interfaces/vm1 on gw-a at ")
     after = received()
     me.report.check("the port and its interface restart, and the trunk goes on",
@@ -119,7 +130,11 @@ def _clear(me: _Operator) -> None:
                     f"{before} {after}")
     me.expect("ports", "counters cleared at", "UTC: accessPorts/p1")
     me.expect("clear counters", "cleared all counters on gw-a")
-    cleared = received()
+    cleared, still = received(), scraped()
+    fallen = {series: value for series, value in exported.items() if still.get(series, 0) < value}
+    me.report.check("no counter of /metrics goes back",
+                    not fallen and any('"p1"' in series and value >= 200 for series, value in exported.items()),
+                    fallen or exported)
     ping(100)
     again = received()
     me.report.check("every counter restarts, and counts again",
