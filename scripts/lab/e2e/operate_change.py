@@ -133,7 +133,7 @@ def _clear(me: _Operator) -> None:
     cleared, still = received(), scraped()
     fallen = {series: value for series, value in exported.items() if still.get(series, 0) < value}
     me.report.check("no counter of /metrics goes back",
-                    not fallen and any('"p1"' in series and value >= 200 for series, value in exported.items()),
+                    not fallen and any("accessPorts/p1" in series and value >= 200 for series, value in exported.items()),
                     fallen or exported)
     ping(100)
     again = received()
