@@ -134,6 +134,13 @@ impl<'p> Way<'p> {
         }
     }
 
+    /// Whether [`find`](Self::find) succeeds for every flow, as far as the first path tells.
+    #[inline]
+    pub(super) fn surely_exists(peer: &PeerImage, octets: usize) -> bool {
+        octets <= usize::from(peer.max_frame)
+            && peer.paths.first().is_some_and(|path| path.next_hop.address().is_some())
+    }
+
     /// The first of the following ways whose next hop is known.
     #[cold]
     fn find_other(

@@ -84,7 +84,7 @@ impl<F: Frame> Egress<F> {
         }
     }
 
-    /// The same for a copy of a frame, which is not made if it is too long to be sent.
+    /// The same for a copy of a frame, which is made only if it can be sent.
     #[inline(never)]
     pub(super) fn tunnel_copy<I: Io<Frame = F>>(
         &mut self,
@@ -96,7 +96,7 @@ impl<F: Frame> Egress<F> {
         let pop = out.shape.pop();
         let octets = padded(frame.octets(), pop);
         if let Some((peer, _)) = out.image.peer(out.to)
-            && octets > usize::from(peer.max_frame)
+            && !Way::surely_exists(peer, octets)
             && let Err(reason) = Way::find(peer, flow_of(frame, pop), octets)
             && in_fragments(frame, reason, out).is_none()
         {
