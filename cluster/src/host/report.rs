@@ -33,6 +33,8 @@ pub struct Report {
     pub takeovers: Vec<v1::Takeover>,
     /// Its worst findings; `None` from a witness and from release 0.1.0.
     pub findings: Option<Vec<v1::Condition>>,
+    /// It watches tunnels by BFD, and all of them are down.
+    pub has_lost_tunnels: bool,
 }
 
 /// A report of another host, and how long ago it came.

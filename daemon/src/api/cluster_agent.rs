@@ -89,6 +89,14 @@ fn unguarded(state: &Replicated) -> Vec<Name> {
     several.map(|(name, _)| name.clone()).collect()
 }
 
+/// Whether BFD watches tunnels of this host, and all of them are down.
+fn has_lost_tunnels(shared: &Shared) -> bool {
+    let site = shared.site();
+    let down = &site.view.peers_down;
+    let mut watched = site.tables.underlay.peers.iter().filter(|peer| peer.bfd.is_some());
+    !down.is_empty() && watched.all(|peer| down.contains(&peer.name))
+}
+
 /// How many VLAN links this host forwards.
 fn forwarded(shared: &Shared) -> u32 {
     let site = shared.site();
@@ -298,6 +306,7 @@ impl Agent {
             forwarded: Some(forwarded),
             takeovers,
             findings,
+            has_lost_tunnels: has_lost_tunnels(&self.shared),
             // The cluster knows the rest itself.
             ..Report::default()
         });

@@ -221,6 +221,8 @@ impl View<'_> {
         for member in members.iter().filter(behind) {
             notes.push(format!("{} is catching up", member.name));
         }
+        let cut_off = self.lost_tunnels(members);
+        notes.extend(cut_off.iter().map(|name| format!("every tunnel of {name} is down")));
         let is_anyone_missing = members.iter().any(|member| !member.reachable);
         let said = [
             (Reason::RevisionRefused, true),
@@ -237,7 +239,7 @@ impl View<'_> {
             || !expiring.is_empty()
             || !refusals.is_empty()
             || is_anyone_missing
-            || members.iter().any(|member| member.health() == v1::status::Health::Failed)
+            || !cut_off.is_empty()
             || members.iter().any(|member| behind(&member));
         let health = match (is_stuck, degraded) {
             (true, _) => Health::Unavailable,
@@ -245,6 +247,17 @@ impl View<'_> {
             (false, false) => Health::Ok,
         };
         (health, notes)
+    }
+
+    /// The members that answer, and report that all their tunnels are down.
+    fn lost_tunnels(&self, members: &[v1::ClusterMember]) -> Vec<Name> {
+        let own = self.backend.own_report();
+        let others = self.reports.iter().map(|(name, heard)| (name, &heard.report));
+        let reports = others.chain([(&self.backend.options().name, &own)]);
+        let answers =
+            |name: &Name| members.iter().any(|one| one.reachable && one.name == name.as_str());
+        let lost = reports.filter(|(name, report)| report.has_lost_tunnels && answers(name));
+        lost.map(|(name, _)| name.clone()).collect()
     }
 
     /// The notes that say nothing against the health.

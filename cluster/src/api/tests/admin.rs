@@ -51,7 +51,7 @@ async fn the_cluster_says_who_is_there_and_what_is_missing() {
 }
 
 #[tokio::test]
-async fn the_cluster_is_not_ok_while_a_member_reports_an_error() {
+async fn the_errors_of_members_are_named_and_lost_tunnels_degrade_the_cluster() {
     use v1::condition::Severity;
     use v1::status::Health::{Degraded, Failed, Unspecified};
 
@@ -88,9 +88,17 @@ async fn the_cluster_is_not_ok_while_a_member_reports_an_error() {
 
         let seen = seen.into_inner();
         assert_eq!(seen.members[1].health(), of_other);
-        assert_eq!(seen.health() == Health::Ok, note.is_none(), "{:?}", seen.notes);
+        // Scripts wait for OK during an upgrade, and one unplugged port must not hold them up.
+        assert_eq!(seen.health() == Health::Ok, age == 0, "{:?}", seen.notes);
         assert!(note.is_none_or(|note| seen.notes[0].starts_with(note)), "{:?}", seen.notes);
     }
+
+    let report = Report { has_lost_tunnels: true, ..report(error) };
+    served.member.reports.lock().insert(name("gw-b"), Heard { report, age: Duration::ZERO });
+    let seen = served.cluster.clone().get_cluster(v1::GetClusterRequest {}).await.unwrap();
+    let seen = seen.into_inner();
+    assert_eq!(seen.health(), Health::Degraded);
+    assert_eq!(seen.notes[0], "every tunnel of gw-b is down");
 }
 
 #[tokio::test]

@@ -244,6 +244,7 @@ impl From<Report> for cluster::Report {
             forwarded_vlans: report.forwarded,
             takeovers: report.takeovers,
             findings: report.findings.map(|worst| cluster::Findings { worst }),
+            has_lost_tunnels: report.has_lost_tunnels,
         }
     }
 }
@@ -271,6 +272,7 @@ impl From<cluster::Report> for Report {
             forwarded: report.forwarded_vlans,
             takeovers: report.takeovers,
             findings: report.findings.map(|findings| findings.worst),
+            has_lost_tunnels: report.has_lost_tunnels,
         }
     }
 }
@@ -297,6 +299,7 @@ mod tests {
             forwarded: Some(0),
             takeovers: vec![proto::v1::Takeover { from: "gw-b".into(), ..Default::default() }],
             findings: Some(vec![proto::v1::Condition::default()]),
+            has_lost_tunnels: true,
         };
 
         assert_eq!(Report::from(cluster::Report::from(report.clone())), report);
