@@ -70,14 +70,24 @@ pub(crate) fn parse(text: &str) -> Result<Kind, String> {
         let singular = plain(&kind.noun().replace(' ', ""));
         given == plural || given == singular || given == short(*kind)
     });
-    found.ok_or_else(|| {
-        let names = || Kind::ALL.iter().map(|kind| kind.collection());
-        let hint = nearest(text, names()).map_or_else(
-            || format!("expected one of {}", names().collect::<Vec<_>>().join(", ")),
-            |name| format!("did you mean `{name}`?"),
-        );
-        format!("no such kind of object; {hint}")
-    })
+    found.ok_or_else(|| format!("no such kind of object; {}", hint(text)))
+}
+
+/// What somebody may have meant who typed `text` for a kind.
+fn hint(text: &str) -> String {
+    let example = "name an object with its kind, as in accessPorts/p1 or trunks/p1";
+    let names = || Kind::ALL.iter().map(|kind| kind.collection());
+    match (text.to_ascii_lowercase().as_str(), nearest(text, names())) {
+        ("port" | "ports", _) => format!("`sluice ports` lists the ports; {example}"),
+        ("mac" | "macs" | "fdb", _) => {
+            "`sluice fdb show` lists the MACs, and the configured ones are staticMacs".to_owned()
+        }
+        (_, Some(name)) => format!("did you mean `{name}`?"),
+        (_, None) => format!(
+            "expected one of {} (`get` also takes vlans and interfaces); {example}",
+            names().collect::<Vec<_>>().join(", ")
+        ),
+    }
 }
 
 #[cfg(test)]
@@ -102,5 +112,18 @@ mod tests {
 
         let error = parse("x").unwrap_err();
         assert!(error.contains("expected one of hosts, bridges"), "{error}");
+    }
+
+    #[test]
+    fn a_word_that_is_no_kind_is_answered_with_what_to_type() {
+        for (text, words) in [
+            ("ports", "`sluice ports`"),
+            ("MACs", "`sluice fdb show`"),
+            ("p1", "accessPorts/p1 or trunks/p1"),
+            ("x", "vlans and interfaces"),
+        ] {
+            let error = parse(text).unwrap_err();
+            assert!(error.contains(words), "{error}");
+        }
     }
 }

@@ -37,7 +37,7 @@ pub(crate) struct FdbShow {
     #[arg(long)]
     pub(crate) mac: Option<MacAddr>,
     /// Only this VID
-    #[arg(long, value_parser = vid)]
+    #[arg(long, visible_alias = "vlan", value_parser = vid)]
     pub(crate) vid: Option<VlanId>,
     /// Only static entries
     #[arg(long = "static", conflicts_with = "learned")]
@@ -78,7 +78,7 @@ pub(crate) struct FdbAdd {
     #[arg(long)]
     pub(crate) port: String,
     /// If the port is a trunk: the VID of the VLAN link that leads there
-    #[arg(long, value_parser = vid)]
+    #[arg(long, visible_alias = "vlan", value_parser = vid)]
     pub(crate) vid: Option<VlanId>,
     /// If that link maps a pair of tags: the inner VID
     #[arg(long, value_parser = vid, requires = "vid")]
@@ -109,7 +109,7 @@ pub(crate) struct FdbDel {
     #[arg(long)]
     pub(crate) bridge: String,
     /// The VID, if the address is known in several VLANs
-    #[arg(long, value_parser = vid)]
+    #[arg(long, visible_alias = "vlan", value_parser = vid)]
     pub(crate) vid: Option<VlanId>,
     /// Succeed if there is no such entry
     #[arg(long)]
@@ -136,6 +136,6 @@ pub(crate) struct FdbFlush {
     #[arg(long)]
     pub(crate) all: bool,
     /// With --gateway-bridge: only this VID
-    #[arg(long, value_parser = vid, conflicts_with_all = ["bridge", "port", "all"])]
+    #[arg(long, visible_alias = "vlan", value_parser = vid, conflicts_with_all = ["bridge", "port", "all"])]
     pub(crate) vid: Option<VlanId>,
 }

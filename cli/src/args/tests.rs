@@ -22,6 +22,22 @@ fn every_command_and_argument_says_what_it_is() {
 }
 
 #[test]
+fn the_fdb_commands_take_vlan_for_vid() {
+    for line in [
+        "show",
+        "add 52:54:00:00:00:01 --bridge web --port t",
+        "del 52:54:00:00:00:01 --bridge web",
+        "flush --gateway-bridge gw",
+    ] {
+        let parsed = |flag: &str| {
+            let line = format!("sluice fdb {line} {flag} 10");
+            format!("{:?}", Arguments::try_parse_from(line.split(' ')).unwrap().command)
+        };
+        assert_eq!(parsed("--vlan"), parsed("--vid"));
+    }
+}
+
+#[test]
 fn a_host_may_be_named_as_the_status_names_it() {
     for given in ["gw-b", "hosts/gw-b"] {
         let arguments = Arguments::try_parse_from(["sluice", "drain", given]).unwrap();

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::io::Write;
 
 use bridge_model::replicated::Object;
-use bridge_model::text::Quoted;
+use bridge_model::text::{Escaped, Quoted};
 use bridge_model::topology::{Kind, ObjectRef, Topology};
 use bridge_model::types::VlanId;
 use proto::v1::ErrorReason;
@@ -80,6 +80,12 @@ fn vlans(site: &Topology, range: &VlanRange, texts: &[String]) -> Result<Vec<Obj
         let (mut of_link, mut of_bridge): (Vec<_>, Vec<_>) = for_vid(texts, vid)?
             .into_iter()
             .partition(|it| matches!(it.key(), "bridge" | "join" | "innerVid"));
+        if let Some(given) = of_bridge.iter().find(|it| it.key() == "name") {
+            let name = Escaped(given.text().unwrap_or("NAME"));
+            return Err(Failure::Usage(format!(
+                "a VLAN has no key `name`; to name its bridge, write bridge={name}"
+            )));
+        }
         let named = of_link.iter().rev().find(|it| it.key() == "bridge").and_then(Assignment::text);
         let name = named.map_or_else(|| format!("vlan{vid}"), str::to_owned);
         of_link.push(Assignment::new("bridge", &name));

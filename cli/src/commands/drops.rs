@@ -91,8 +91,14 @@ fn text(answer: &Answer, wide: bool, colour: Colour) -> String {
         let mut notes = clear::notes(counted.map(|drop| (&drop.port, drop.clear_time)));
         if notes.is_empty() {
             let is_idle = answer.drops.iter().all(|drop| drop.frames == 0);
-            let which = if is_idle { "counters last" } else { "counters of other ports" };
-            notes.push(format!("{which} cleared at {} UTC", moment(time)));
+            let time = moment(time);
+            notes.push(if is_idle {
+                format!("counters last cleared at {time} UTC")
+            } else {
+                format!(
+                    "the counts above were not reset by the last `clear counters`, at {time} UTC"
+                )
+            });
         }
         _ = writeln!(text, "{}\nthe accounting counts from the start:", notes.join("\n"));
     }

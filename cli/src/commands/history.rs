@@ -10,7 +10,7 @@ use proto::v1::{
 };
 
 use super::apply::{differences_text, silent_text};
-use super::request;
+use super::{notes, request};
 use crate::args::{Confirm, History, Rollback};
 use crate::client::Client;
 use crate::exit::Exit;
@@ -103,16 +103,26 @@ pub(super) async fn rollback<W: Write>(
     let answer =
         client.call("roll back", config.rollback(request::with_long_answer(request))).await;
     let answer = answer.map_err(|failure| failure.with_request(id))?;
-    finish(&answer, given.dry_run, out)
+    show(&answer, &answer.notes, given.dry_run, out)
 }
 
-/// Shows the answer to a change.
+/// Shows the answer to a change of named objects.
 pub(super) fn finish<W: Write>(
     answer: &ChangeResponse,
     dry_run: bool,
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
-    let mut text = differences_text(&answer.differences, &answer.notes, out.colour);
+    show(answer, &notes::of_change(&answer.notes, &answer.differences), dry_run, out)
+}
+
+/// Shows the answer to a change; as text, with these notes in place of its own.
+fn show<W: Write>(
+    answer: &ChangeResponse,
+    notes: &[String],
+    dry_run: bool,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let mut text = differences_text(&answer.differences, notes, out.colour);
     if answer.differences.is_empty() {
         _ = writeln!(text, "no differences: the site is at revision {}", answer.revision);
     } else if dry_run {

@@ -28,6 +28,7 @@ mod hosts;
 mod interface;
 mod lags;
 mod lldp;
+mod notes;
 mod offline;
 mod ports;
 mod redundancy;

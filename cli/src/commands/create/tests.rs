@@ -68,6 +68,7 @@ fn vlans_get_a_link_each_and_the_bridges_that_are_missing() {
     assert_eq!(created("").unwrap().len(), 3);
     assert_eq!(created("bridge=one join=true").unwrap().len(), 3);
     assert!(created("bridge=one vni={vid}").is_err());
+    assert!(created("name=db").unwrap_err().to_string().contains("write bridge=db"));
     // The daemon then refuses the second vlan11.
     assert_eq!(created("vni={vid}").unwrap().len(), 4);
 }
