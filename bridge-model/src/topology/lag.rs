@@ -50,7 +50,7 @@ site_keys! {
         /// The LACP system ID, by which the switch identifies this side.
         system: Option<IndividualMac> = None => Key::optional("systemId", UNICAST_MAC)
             .unset("the host's own")
-            .note("A host takes the lowest MAC of its NICs and `af_packet` interfaces at its first start, and keeps it in `lacp-system-id` in its state folder. The default of an MLAG is derived from names.");
+            .note("A host takes the lowest MAC of its NICs and `af_packet` interfaces at its first start, and keeps it in `lacp-system-id` in its state folder. The default of an MLAG is computed from the names of the LAG and its first member.");
     }
     fn with_defaults();
 }

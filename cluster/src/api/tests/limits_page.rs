@@ -43,7 +43,7 @@ const PRIVATE: &[[&str; 3]] = &[
     ["filter of a capture", "bridge-model/wire/src/filter.rs", "MAX_INSTRUCTIONS"],
     ["frames that wait for the", "daemon/src/api/service/capture/session.rs", "RING_BYTES"],
     ["time for the reader", "daemon/src/api/service/capture/session.rs", "LINGER"],
-    ["steps of a batch", "cluster/src/api/config/draft.rs", "STEP_LIMIT"],
+    ["changes in one `BatchChange`", "cluster/src/api/config/draft.rs", "STEP_LIMIT"],
     ["revisions on a page", "cluster/src/api/config/read.rs", "REVISIONS_LIMIT"],
     ["headers of a request", "cluster/src/api/server.rs", "HEADERS"],
     ["time until an answer", "cluster/src/api/server.rs", "REQUEST_TIMEOUT"],
