@@ -15,7 +15,7 @@ use super::{Hosts, vid};
 /// Which events to show.
 #[derive(Debug, Args)]
 pub(crate) struct Events {
-    /// Only events of this object, such as trunk0, interfaces/eth1, bridges/web or gw-b
+    /// Only events of this object, such as trunk0, interfaces/eth1, bridges/web, gw-b or a MAC address
     pub(crate) object: Option<String>,
     /// Keep running, and show events as they happen
     #[arg(short, long, visible_short_alias = 'w', visible_alias = "watch")]

@@ -149,7 +149,7 @@ fn text(description: &Description, colour: Colour) -> Result<String, Failure> {
         if let Some(time) = &port.clear_time {
             lines.push(("Counters cleared".to_owned(), format!("{} UTC", moment(time))));
         }
-        lines.push(("Stations".to_owned(), grouped(port.mac_entries)));
+        lines.push(("MACs".to_owned(), grouped(port.mac_entries)));
     }
     let width = lines.iter().map(|(label, _)| label.chars().count()).max().unwrap_or(0) + 1;
     let mut text = String::new();

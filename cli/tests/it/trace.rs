@@ -72,7 +72,7 @@ impl GatewayTrace for Api {
             kind: Kind::Port.into(),
             port: "accessPorts/p2".to_owned(),
             path: "accessPorts/p2 by interface vm2".to_owned(),
-            rewrite: "push no tag".to_owned(),
+            rewrite: "leaves untagged".to_owned(),
             ..TraceCopy::default()
         };
         let trace = match (host, port.as_str()) {

@@ -256,11 +256,11 @@ def _advice(report: Report, site: Site) -> None:
     report.block(gateway.cli("trace", *arguments, check=False).stdout)
     drop = site.trace(*arguments)[1]["hops"][0]["trace"]["drops"][0]
     report.check("SEEN has the real frame of VLAN 300", drop["vlan"]["frames"] == "1" and "vlan 300" in drop["lastSummary"], drop)
-    gateway.cli("create", "bridges/lab")
     for command in drop["fix"].split("`")[1::2]:
-        gateway.cli(*command.replace("BRIDGE", "lab").split()[1:])
+        if "BRIDGE" not in command:  # the alternative for a bridge that exists
+            gateway.cli(*command.split()[1:])
     report.check("after the commands of FIX, the VLAN is in its bridge",
-                 wait_until(lambda: "-> bridge lab" in gateway.said("trace", *arguments), PATIENCE, 0.2),
+                 wait_until(lambda: "-> bridge vlan300" in gateway.said("trace", *arguments), PATIENCE, 0.2),
                  gateway.said("trace", *arguments))
     report.block(gateway.cli("trace", "--in", "a1", "--src", ANN, "--dst", BOB).stdout)
 

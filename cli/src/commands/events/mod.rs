@@ -6,6 +6,8 @@ pub(super) mod mac_history;
 use std::fmt::Write as _;
 use std::io::Write;
 
+use bridge_model::catalog::event::EventKind;
+use bridge_model::types::MacAddr;
 use proto::v1::condition::Severity;
 use proto::v1::{Event, EventFilter, ListEventsRequest, ListEventsResponse, MissedEvents};
 use time::OffsetDateTime;
@@ -67,18 +69,19 @@ fn request(given: &Events) -> ListEventsRequest {
         Some(args::Severity::Warning) => Severity::Warning,
         Some(args::Severity::Error) => Severity::Error,
     };
+    let (object, mac) = subject(given.object.as_deref(), given.mac);
     let filter = EventFilter {
         kinds: given.kind.iter().map(|kind| kind.name().to_owned()).collect(),
         actions: given.action.clone(),
         min_severity: severity.into(),
-        object: given.object.clone().unwrap_or_default(),
-        mac: given.mac.map(|mac| mac.to_string()).unwrap_or_default(),
+        object: object.unwrap_or_default().to_owned(),
+        mac: mac.map(|mac| mac.to_string()).unwrap_or_default(),
         vid: given.vid.map(|vid| vid.get().into()),
         since: given.since.map(timestamp),
         until: given.until.map(timestamp),
     };
     let wants_macs = given.limit.is_some()
-        || given.mac.is_some()
+        || mac.is_some()
         || !given.kind.is_empty()
         || !given.action.is_empty();
     let limit = given.limit.unwrap_or(match (given.since, given.follow) {
@@ -91,6 +94,14 @@ fn request(given: &Events) -> ListEventsRequest {
         limit: limit.into(),
         after: String::new(),
         mac_limit: (!wants_macs).then_some(MACS_SHOWN),
+    }
+}
+
+/// An object that is a MAC stands for `--mac`, unless that is given too.
+fn subject(object: Option<&str>, mac: Option<MacAddr>) -> (Option<&str>, Option<MacAddr>) {
+    match (object.and_then(|text| text.parse::<MacAddr>().ok()), mac) {
+        (Some(named), None) => (None, Some(named)),
+        _ => (object, mac),
     }
 }
 
@@ -138,7 +149,7 @@ impl Style {
             time(event),
             event.host.clone(),
             word(event.severity().as_str_name(), "SEVERITY_"),
-            format!("{} {}", event.kind, event.action),
+            title(event),
             event.object.clone(),
             event.related.join(","),
             event.message.clone(),
@@ -152,6 +163,15 @@ impl Style {
             Severity::Warning => self.colour.paint(Tone::Warning, line),
             Severity::Info | Severity::Unspecified => Colour::Off.paint(Tone::Good, line),
         }
+    }
+}
+
+/// Kind and action. The only action of a flush would repeat its kind.
+fn title(event: &Event) -> String {
+    if event.kind == EventKind::Flush.name() {
+        event.kind.clone()
+    } else {
+        format!("{} {}", event.kind, event.action)
     }
 }
 
@@ -201,4 +221,28 @@ fn text(lists: &[(&str, &ListEventsResponse)], style: Style) -> String {
         }
     }
     text
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_object_that_is_a_mac_selects_that_mac() {
+        let mac = Some(MacAddr::from_u64(0x5254_0000_0077));
+        assert_eq!(subject(Some("52:54:00:00:00:77"), None), (None, mac));
+        assert_eq!(subject(Some("trunk0"), None), (Some("trunk0"), None));
+        assert_eq!(subject(Some("trunk0"), mac), (Some("trunk0"), mac));
+    }
+
+    #[test]
+    fn a_flush_is_named_once() {
+        let flushed = |kind: &str| Event {
+            kind: kind.to_owned(),
+            action: "flushed".to_owned(),
+            ..Event::default()
+        };
+        assert_eq!(title(&flushed("flush")), "flush");
+        assert_eq!(title(&flushed("mac")), "mac flushed");
+    }
 }

@@ -58,7 +58,7 @@ hops:
       port: accessPorts/p2
       peer: ""
       interface: ""
-      rewrite: push no tag
+      rewrite: leaves untagged
       path: accessPorts/p2 by interface vm2
       frames: []
       dropReason: ""

@@ -29,9 +29,15 @@ impl Cluster {
         renew_server(&self.shared, address)?;
         let paths = KeyDirectory::new(self.shared.directory.tls()).server_paths();
         if !paths.certificate.exists() {
+            let precondition = if self.options().listen.is_none() {
+                ". Before `init` or `join`, add the section `[cluster]` with `listen = \"ADDRESS:7400\"` \
+                 to the node file; that step does need a restart of sluiced"
+            } else {
+                ""
+            };
             let message = format!(
                 "remote clients need certificates: run `sluice cluster init`, join a cluster that has \
-                 them (`sluice cluster join TOKEN`), or put a certificate and its key at {} and {}",
+                 them (`sluice cluster join TOKEN`), or put a certificate and its key at {} and {}{precondition}",
                 paths.certificate.display(),
                 paths.key.display()
             );

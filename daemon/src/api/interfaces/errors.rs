@@ -29,10 +29,18 @@ pub(super) fn not_allowed(name: &ObjectName, why: &impl Display) -> Failure {
     about(name, ErrorReason::InterfaceNotAllowed, format!("interface {name}: {why}"))
 }
 
-pub(super) fn in_use(removal: &v1::InterfaceChange) -> Failure {
-    let (name, users) = (&removal.name, removal.ports.join(", "));
+/// `mirrored` are the ports whose copies go to the interface.
+pub(super) fn in_use(removal: &v1::InterfaceChange, mirrored: &[String]) -> Failure {
+    let name = &removal.name;
+    let obstacle = match mirrored.first() {
+        Some(port) => format!(
+            "it is the mirror port of {}: clear `mirrorTo` there first, as in `sluice set {port} mirrorTo=`",
+            mirrored.join(", ")
+        ),
+        None => format!("{} uses it: remove that from the site first", removal.ports.join(", ")),
+    };
     let message = format!(
-        "interface {name} would be removed, but {users} uses it: remove that from the site first, \
+        "interface {name} would be removed, but {obstacle}, \
          or add --force to `sluice interface remove` or `sluice interface reload`"
     );
     about(name, ErrorReason::InterfaceInUse, message)
@@ -53,4 +61,18 @@ pub(super) fn unwritten(error: &WriteError) -> Failure {
         _ => ErrorReason::StorageFailed,
     };
     Failure::new(reason, error.to_string())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_mirror_port_is_freed_by_clearing_the_key() {
+        let ports = vec!["trunks/t1".to_owned()];
+        let removal = v1::InterfaceChange { name: "mon0".to_owned(), ports, ..Default::default() };
+        let said = |mirrored: &[String]| format!("{:?}", in_use(&removal, mirrored));
+        assert!(said(&removal.ports).contains("`sluice set trunks/t1 mirrorTo=`"));
+        assert!(said(&[]).contains("trunks/t1 uses it: remove that from the site first"));
+    }
 }

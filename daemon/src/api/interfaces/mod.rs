@@ -194,7 +194,9 @@ impl Registry {
         actions.extend(outcome::actions(&differences));
         let changes = outcome::with_users(&self.shared, actions);
         match changes.iter().find(|change| strands_ports(change)) {
-            Some(removal) if !manner.force => Err(errors::in_use(removal)),
+            Some(removal) if !manner.force => {
+                Err(errors::in_use(removal, &outcome::mirrored_to(&self.shared, &removal.name)))
+            }
             _ => Ok(changes),
         }
     }

@@ -56,6 +56,18 @@ pub(super) fn with_users(shared: &Shared, actions: Actions) -> Vec<v1::Interface
     changes.into_values().collect()
 }
 
+/// The ports that this host mirrors to `interface`.
+pub(super) fn mirrored_to(shared: &Shared, interface: &str) -> Vec<String> {
+    let site = shared.site();
+    let mut ports = Vec::new();
+    for (port, mirror) in site.topology.mirrors() {
+        if mirror.host == shared.host.name && mirror.interface.as_str() == interface {
+            ports.push(port.to_string());
+        }
+    }
+    ports
+}
+
 /// Says of each interface why it is not open, or what is unwise about its device.
 pub(super) fn note_devices(shared: &Shared, changes: &mut [v1::InterfaceChange]) {
     let interfaces = shared.interfaces.all();

@@ -4,9 +4,11 @@ use std::collections::BTreeMap;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bridge_model::catalog::reason::{DropReason, Stage};
+use bridge_model::types::MacAddr;
 use fwd::capture::{Event, Reader, Record};
 use fwd::counters::{Owner, PortSlot};
 use proto::v1::{self, TrafficDirection};
+use wire::reserved::PROBE;
 
 use super::request::Plan;
 use crate::api::service::timestamp;
@@ -73,7 +75,7 @@ impl Frames {
             self.last_time = self.last_time.max(time);
             self.delivered += 1;
             len += bytes.len() + FRAME_OVERHEAD;
-            let summary = plan.with_summary.then(|| wire::text::describe(&bytes));
+            let summary = plan.with_summary.then(|| summarise(&bytes));
             frames.push(v1::CapturedFrame {
                 time: Some(timestamp(self.last_time)),
                 port: self.name(shared, record.port),
@@ -135,4 +137,32 @@ fn frame(record: Record) -> v1::CapturedFrame {
 fn is_on_way_out(reason: DropReason) -> bool {
     reason.stage() == Stage::Transmit
         || matches!(reason, DropReason::TunnelNoRoute | DropReason::NeighborUnresolved)
+}
+
+/// The line of a frame. A probe is called one, instead of showing its envelope.
+fn summarise(octets: &[u8]) -> String {
+    let line = wire::text::describe(octets);
+    let is_probe = octets.first_chunk().is_some_and(|mac| MacAddr::new(*mac) == PROBE);
+    if is_probe
+        && let Some((head, _)) =
+            line.split_once(" IPv4 ").or_else(|| line.split_once(" ethertype 0x88b5"))
+    {
+        return format!("{head} Sluice probe");
+    }
+    line
+}
+
+#[cfg(test)]
+mod tests {
+    use wire::probe::Envelope;
+
+    use super::*;
+
+    #[test]
+    fn a_probe_is_called_one_in_either_envelope() {
+        for envelope in [Envelope::Quiet, Envelope::Legacy] {
+            let probe = envelope.frame(MacAddr::from_u64(0x0200_0000_0001), &[], &[0; 32]);
+            assert_eq!(summarise(&probe), "02:00:00:00:00:01 > 03:53:4c:50:52:42 Sluice probe");
+        }
+    }
 }

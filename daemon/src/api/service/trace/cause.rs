@@ -109,7 +109,14 @@ fn unknown_vlan(case: &Case<'_>, loss: &Loss) -> Option<Cause> {
                 vlans(&topology.linked_vids(gateway))
             ),
         });
-        fix.push(format!("Link it with `sluice create vlanLinks/{key} bridge=BRIDGE`."));
+        let existing =
+            format!("an existing bridge with `sluice create vlanLinks/{key} bridge=BRIDGE`");
+        fix.push(match key.inner_vid {
+            Some(_) => format!("Link it to {existing}."),
+            None => format!(
+                "Link it to a new bridge with `sluice create vlans {key}`, or to {existing}."
+            ),
+        });
     }
     if let Some(allowed) = trunk.allowed.as_ref().filter(|allowed| !allowed.contains(vid)) {
         let mut wanted = allowed.clone();

@@ -308,7 +308,7 @@ fn way_out(case: &Case<'_>, copy: &Copy) -> v1::TraceCopy {
 fn rewrite(case: &Case<'_>, way: Way, frames: &[Vec<u8>]) -> String {
     let Some(first) = frames.first() else { return String::new() };
     match way {
-        Way::Local { pushed: 0, .. } => "push no tag".to_owned(),
+        Way::Local { pushed: 0, .. } => "leaves untagged".to_owned(),
         Way::Local { pushed, .. } => format!("push {}", tags(first, pushed)),
         Way::Tunnel { vni, .. } => {
             let outer = Outer::of(first, &case.site.tables.underlay);

@@ -92,7 +92,10 @@ fn every_stage_of_a_forwarded_frame_is_told_by_name() {
     assert_eq!(lines(&trace), wanted);
     let [copy] = &trace.copies[..] else { panic!("{trace:?}") };
     assert_eq!((trace.verdict(), copy.kind()), (Verdict::Forwarded, Kind::Port));
-    assert_eq!((&*copy.path, &*copy.rewrite), ("accessPorts/p1 by interface vm1", "push no tag"));
+    assert_eq!(
+        (&*copy.path, &*copy.rewrite),
+        ("accessPorts/p1 by interface vm1", "leaves untagged")
+    );
 }
 
 #[test]
@@ -102,7 +105,7 @@ fn a_drop_names_the_objects_that_cause_it_and_the_command_that_ends_it() {
     let pair = FrameFields { inner_vid: Some(8), ..tagged(200) };
     let service = FrameFields { tpid: Some(0x88a8), ..tagged(100) };
     for (port, fields, reason, why, fix) in [
-        ("t1", tagged(201), "vlan_unknown", "links only VLANs 100,200,400", "vlanLinks/gw/201"),
+        ("t1", tagged(201), "vlan_unknown", "links only VLANs 100,200,400", "create vlans gw/201"),
         ("t1", tagged(300), "vlan_unknown", "not allowed on", "allowed=100,200-201,300,400"),
         ("t1", tagged(200), "vlan_unknown", "linked by pairs", "inner tag"),
         ("t1", pair, "vlan_unknown", "no VLAN link for 200.8", "vlanLinks/gw/200.8"),
