@@ -389,6 +389,7 @@ fn no_daemon(tried: &[(String, String)]) -> String {
         _ = writeln!(text, "no daemon answers at {endpoint}: {reason}");
     }
     text + "  start it with `systemctl start sluiced`, or `sluiced --config /etc/sluice/sluice.toml`\n  \
+     on a new host, run `sluice host setup` first\n  \
      or name another endpoint with --endpoints or SLUICE_ENDPOINTS"
 }
 

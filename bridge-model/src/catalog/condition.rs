@@ -243,7 +243,7 @@ conditions! {
     ApiUnserved = "API_UNSERVED", Warning,
         meaning: "The node file sets an address for the remote API, but sluiced cannot serve the API there.",
         effect: "Remote clients cannot connect; the local socket works.",
-        remedy: "Do what the message says. sluiced retries every few seconds and needs no restart.",
+        remedy: "Do what the message says. sluiced retries every few seconds.",
         details: "The remote API needs certificates, which a host has after `sluice cluster init` or `sluice cluster join`.";
     MetricsUnserved = "METRICS_UNSERVED", Warning,
         meaning: "The node file sets an address for the metrics, but sluiced cannot listen there.",
