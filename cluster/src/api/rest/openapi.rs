@@ -41,7 +41,7 @@ pub(super) fn document() -> Value {
             },
             "securitySchemes": {
                 "token": { "type": "http", "scheme": "bearer", "description": "From `sluice cluster token --api ROLE`." },
-                "certificate": { "type": "mutualTLS", "description": "From `sluice cluster certificate NAME`." },
+                "certificate": { "type": "mutualTLS", "description": "From `sluice cluster certificate NAME --role ROLE`." },
             },
         },
     })
