@@ -4,14 +4,13 @@
 //! we send is said in full. The conversions name every field, without `..`, so that a new key does not
 //! compile until both directions have it.
 
-use std::collections::BTreeMap;
-
 use bridge_model::replicated::{Etag, Object};
 use bridge_model::text::Quoted;
 use bridge_model::topology::{
     AdminState, Change, Difference, InvalidSeed, Kind, LinkKey, Metadata, ObjectRef, Seed,
     StaticKey, StaticMac, Topology, VlanLink, VlanSet,
 };
+use bridge_model::types::SharedMap;
 use bridge_model::types::{MacAddr, Name, Revision, VlanId};
 
 use crate::failure::BadField;
@@ -87,7 +86,7 @@ pub(crate) fn stored_object(path: &str, text: &str) -> Result<ObjectRef, BadFiel
 
 /// Every object of `kind`, in order, as a resource without status.
 pub fn resources(topology: &Topology, kind: Kind) -> Vec<v1::Resource> {
-    fn all<K, T: Clone>(objects: &BTreeMap<K, T>, wrap: fn(T) -> Object) -> Vec<Object> {
+    fn all<K: Ord, T: Clone>(objects: &SharedMap<K, T>, wrap: fn(T) -> Object) -> Vec<Object> {
         objects.values().cloned().map(wrap).collect()
     }
     let objects = match kind {

@@ -91,7 +91,7 @@ fn link(site: &Topology, link: &VlanLink) -> bool {
         }
         // Pairs of a VID follow the whole of it.
         let after = (Bound::Excluded(&link.key), Bound::Unbounded);
-        let next = site.vlan_links.range::<LinkKey, _>(after).next();
+        let next = site.vlan_links.range(after).next();
         !next.is_some_and(|(key, _)| key.vid == *vid && key.gateway_bridge == *gateway_bridge)
     };
     let is_alone = || {

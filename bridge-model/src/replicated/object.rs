@@ -1,13 +1,11 @@
 //! One object of a site, of any kind.
 
-use std::collections::BTreeMap;
-
 use super::{Annotated, ObjectChange};
 use crate::topology::{
     AccessPort, Bridge, Failover, GatewayBridge, Host, Kind, Lag, LinkKey, ObjectRef, StaticKey,
     StaticMac, Topology, TrunkPort, Tunnel, TunnelZone, Value, VlanLink,
 };
-use crate::types::{MacAddr, Name, VlanId};
+use crate::types::{MacAddr, Name, SharedMap, VlanId};
 
 /// One object of a site.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -95,7 +93,7 @@ fn static_key(id: &str) -> Option<StaticKey> {
 }
 
 fn wrapped<T: Clone>(
-    objects: &BTreeMap<Name, T>,
+    objects: &SharedMap<Name, T>,
     wrap: fn(T) -> Object,
 ) -> impl Iterator<Item = Object> {
     objects.values().cloned().map(wrap)
@@ -273,8 +271,8 @@ impl Topology {
 }
 
 fn compare<K: Ord, T: Clone + PartialEq>(
-    old: &BTreeMap<K, T>,
-    new: &BTreeMap<K, T>,
+    old: &SharedMap<K, T>,
+    new: &SharedMap<K, T>,
     wrap: fn(T) -> Object,
     found: &mut Vec<ObjectChange>,
 ) {

@@ -13,6 +13,7 @@ use super::{failover, metadata};
 use crate::nearest::nearest;
 use crate::text::Shortened;
 use crate::topology::{Failover, Kind, ObjectRef, Prune, Topology, TopologyError};
+use crate::types::SharedMap;
 
 /// What was read, and where each object stands.
 #[derive(Default)]
@@ -26,7 +27,7 @@ pub(super) struct Document<'n> {
 }
 
 /// The map that holds the objects of one kind.
-type Slot<K, V> = fn(&mut Topology) -> &mut BTreeMap<K, V>;
+type Slot<K, V> = fn(&mut Topology) -> &mut SharedMap<K, V>;
 
 impl<'n> Document<'n> {
     /// Reads the objects, each on its own.
@@ -111,7 +112,7 @@ impl<'n> Document<'n> {
     }
 
     /// Reads one object and puts it into the topology, unless another stands there already.
-    fn insert<K: Clone + Ord + fmt::Display, V: Mapping>(
+    fn insert<K: Clone + Ord + fmt::Display, V: Mapping + Clone>(
         &mut self,
         kind: Kind,
         node: &'n Node,

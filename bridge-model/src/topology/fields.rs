@@ -1,12 +1,13 @@
 //! Every object as a list of fields, from which the site file and the differences between two sites
 //! are written.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
 
 use super::{Failover, Kind, ObjectRef, Topology};
 use crate::site::keys::{Field, Mapping};
 use crate::site::{failover, metadata};
+use crate::types::SharedMap;
 
 /// The objects of a site that are not the same in another.
 struct Unlike<'a> {
@@ -28,8 +29,8 @@ impl Unlike<'_> {
     fn add_all<K: fmt::Display + Ord, T: Mapping + PartialEq>(
         &mut self,
         kind: Kind,
-        objects: &BTreeMap<K, T>,
-        others: &BTreeMap<K, T>,
+        objects: &SharedMap<K, T>,
+        others: &SharedMap<K, T>,
     ) {
         for (id, object) in objects {
             if others.get(id) != Some(object) || self.is_relabelled(kind, id) {

@@ -52,37 +52,37 @@ pub use selector::{InvalidSelector, Selector};
 pub use value::Value;
 pub use vlan_set::VlanSet;
 
-use crate::types::{Name, SegmentId, VlanId};
+use crate::types::{Name, SegmentId, SharedMap, VlanId};
 
 /// All objects of a site. Any combination of objects can be held; [`Topology::check`] says whether
 /// it keeps the limits.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Topology {
     /// Machines that run the daemon.
-    pub hosts: BTreeMap<Name, Host>,
+    pub hosts: SharedMap<Name, Host>,
     /// Bridges.
-    pub bridges: BTreeMap<Name, Bridge>,
+    pub bridges: SharedMap<Name, Bridge>,
     /// Gateway bridges.
-    pub gateway_bridges: BTreeMap<Name, GatewayBridge>,
+    pub gateway_bridges: SharedMap<Name, GatewayBridge>,
     /// Aggregations.
-    pub lags: BTreeMap<Name, Lag>,
+    pub lags: SharedMap<Name, Lag>,
     /// Trunks.
-    pub trunks: BTreeMap<Name, TrunkPort>,
+    pub trunks: SharedMap<Name, TrunkPort>,
     /// VLAN links.
-    pub vlan_links: BTreeMap<LinkKey, VlanLink>,
+    pub vlan_links: SharedMap<LinkKey, VlanLink>,
     /// Access ports.
-    pub access_ports: BTreeMap<Name, AccessPort>,
+    pub access_ports: SharedMap<Name, AccessPort>,
     /// Static MACs.
-    pub static_macs: BTreeMap<StaticKey, StaticMac>,
+    pub static_macs: SharedMap<StaticKey, StaticMac>,
     /// Tunnel zones.
-    pub tunnel_zones: BTreeMap<Name, TunnelZone>,
+    pub tunnel_zones: SharedMap<Name, TunnelZone>,
     /// Tunnels to foreign endpoints.
-    pub tunnels: BTreeMap<Name, Tunnel>,
+    pub tunnels: SharedMap<Name, Tunnel>,
     /// The fail-over timers. In a site, `None` stands for the defaults. A document that is laid over a site
     /// may spell the defaults out, to return to them.
     pub failover: Option<Failover>,
     /// Descriptions and labels, of those objects that have any.
-    pub metadata: BTreeMap<ObjectRef, Metadata>,
+    pub metadata: SharedMap<ObjectRef, Metadata>,
 }
 
 impl Topology {

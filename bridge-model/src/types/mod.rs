@@ -2,7 +2,9 @@
 
 mod ids;
 mod name;
+mod shared_map;
 
 pub use ids::{Epoch, Fid, InterfaceId, MemberId, PeerId, PortId, Revision, UnderlayId};
 pub use name::{InvalidName, Name};
+pub use shared_map::SharedMap;
 pub use wire::types::*;

@@ -196,9 +196,9 @@ proptest! {
         arrivals in prop::collection::vec((0..6_usize, arrival()), 1..30),
     ) {
         let mut site = site;
-        for bridge in site.bridges.values_mut() {
+        site.bridges.update_all(|bridge| {
             bridge.mss_clamp = false;
-        }
+        });
         let mut world = world(site);
         for (index, what) in arrivals {
             let (interface, bytes) = what.build(&world, index);

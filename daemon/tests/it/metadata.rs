@@ -37,7 +37,7 @@ fn changing_them_disturbs_no_forwarding_and_they_outlast_a_restart() {
     gateway.wait();
     let copy = bridge_model::site::parse("copy", &fs::read_to_string(gateway.site()).unwrap());
     let descriptions: Vec<_> =
-        copy.unwrap().metadata.into_values().map(|m| m.description).collect();
+        copy.unwrap().metadata.values().map(|m| m.description.clone()).collect();
     assert_eq!(descriptions, [text; 5]);
     let client = gateway.start();
     client.wait_programmed(revision);

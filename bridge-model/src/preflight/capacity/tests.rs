@@ -15,7 +15,7 @@ fn uuid(number: usize) -> Name {
 
 fn zones(count: usize) -> Topology {
     let mut site = parse("tunnelZones: [{name: z, kind: vxlan}]");
-    let zone = site.tunnel_zones.pop_first().unwrap().1;
+    let zone = std::mem::take(&mut site.tunnel_zones).into_iter().next().unwrap().1;
     site.tunnel_zones =
         (0..count).map(|at| (uuid(at), TunnelZone { name: uuid(at), ..zone.clone() })).collect();
     site
@@ -32,7 +32,7 @@ fn tunnels(count: usize, bridges: usize) -> Topology {
     let mut site = parse(
         "tunnelZones: [{name: z, kind: vxlan}]\ntunnels: [{name: t, zone: z, remote: 192.0.2.1}]",
     );
-    let mut tunnel = site.tunnels.pop_first().unwrap().1;
+    let mut tunnel = std::mem::take(&mut site.tunnels).into_iter().next().unwrap().1;
     tunnel.bridges = vec![name(&"b".repeat(Name::MAX_LEN)); bridges];
     site.tunnels =
         (0..count).map(|at| (uuid(at), Tunnel { name: uuid(at), ..tunnel.clone() })).collect();

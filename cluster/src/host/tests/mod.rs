@@ -148,7 +148,7 @@ fn author() -> Author {
 
 fn bridge(label: &str) -> Object {
     let site = site::parse("t", &format!("bridges:\n- name: {label}\n")).unwrap();
-    Object::Bridge(site.bridges.into_values().next().unwrap())
+    Object::Bridge(site.bridges.values().next().unwrap().clone())
 }
 
 async fn add(host: &Cluster, label: &str) -> Result<Proposed, Failure> {

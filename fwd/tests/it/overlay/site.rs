@@ -83,7 +83,8 @@ fn groups(random: &mut Random, topology: &mut Topology) {
 }
 
 fn bridges(random: &mut Random, topology: &mut Topology) {
-    for (bridge, vni) in topology.bridges.values_mut().zip(FIRST_VNI..) {
+    let mut vni = FIRST_VNI;
+    topology.bridges.update_all(|bridge| {
         bridge.vni = (!random.one_in(8)).then(|| Vni::new(vni).unwrap());
         if random.one_in(2) {
             bridge.neighbor_suppression = true;
@@ -91,7 +92,8 @@ fn bridges(random: &mut Random, topology: &mut Topology) {
         if random.one_in(3) {
             bridge.mss_clamp = true;
         }
-    }
+        vni += 1;
+    });
 }
 
 fn vtep(random: &mut Random, v4: &[&str], v6: &[&str]) -> Vtep {

@@ -202,8 +202,8 @@ fn walk(bench: &mut Bench, seed: u64, steps: u64, met: &mut BTreeSet<&'static st
 
 /// A trace asks no token bucket.
 fn without_storm_control(mut topology: Topology) -> Topology {
-    topology.trunks.values_mut().for_each(|trunk| trunk.storm_control = StormControl::OFF);
-    topology.access_ports.values_mut().for_each(|port| port.storm_control = StormControl::OFF);
+    topology.trunks.update_all(|trunk| trunk.storm_control = StormControl::OFF);
+    topology.access_ports.update_all(|port| port.storm_control = StormControl::OFF);
     topology
 }
 
