@@ -53,9 +53,12 @@ OPERATE = {
     "operate_capture": (),
     "operate_change": ("lldpd", "iputils-ping"),
 }
-PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE)}
+# The same for `./scripts/soak fabric`.
+FABRIC = {
+}
+PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE, *FABRIC)}
 # Only when they are named.
-LONG = ("overlay_matrix", "redundancy_shared", "upgrade", *BRIDGE, *OPERATE)
+LONG = ("overlay_matrix", "redundancy_shared", "upgrade", *BRIDGE, *OPERATE, *FABRIC)
 
 
 def main(names):

@@ -52,6 +52,8 @@ class Pair:
     """The hosts, joined and with the site; a context manager. `watch` starts the streams."""
 
     TIMERS = timers.FAILOVER
+    HOSTS = (*GATEWAYS, COMPUTE)
+    ROUTED = False
 
     def __init__(self, report):
         self.report = report
@@ -59,13 +61,13 @@ class Pair:
         self.lab.__enter__()
         try:
             self.management = Management(self.lab)
-            self.fabric = Fabric(self.lab, routed=False, mtu=FABRIC_MTU)
+            self.fabric = Fabric(self.lab, routed=self.ROUTED, mtu=FABRIC_MTU)
             self.segment = self.lab.namespace("segment")
             self.stations = self.lab.namespace("stations")
             for station in ("server", "control"):
                 self.lab.veth((self.stations, station), (self.segment, station))
             self.gateways = {name: self._host(name, number)
-                             for number, name in enumerate((*GATEWAYS, COMPUTE), start=1)}
+                             for number, name in enumerate(self.HOSTS, start=1)}
             self.switch()
             self.streams = None
         except BaseException:
@@ -89,6 +91,10 @@ class Pair:
         return {"gatewayBridges": [{"name": "gw", "mode": "lease"}],
                 "trunks": [{"name": f"t-{name}", "gatewayBridge": "gw", "host": name, "interface": "trunk"}
                            for name in GATEWAYS]}
+
+    def document(self):
+        """The site."""
+        return site(self.fabric, self.physical())
 
     def _host(self, name, number):
         space = self.lab.namespace(name)
@@ -130,11 +136,12 @@ class Pair:
         joined = self.witness.join(first.token("witness"))
         if joined.returncode != 0:
             raise LabError(f"the witness does not join: {joined.stderr}")
-        for gateway, role in ((second, "gateway"), (self.gateways[COMPUTE], "host")):
+        for name in self.HOSTS[1:]:
+            gateway, role = self.gateways[name], "gateway" if name in GATEWAYS else "host"
             gateway.cli("cluster", "join", "-", "--timeout", "60s", text=first.token(role), timeout=90)
         if not first.wait_voters(*GATEWAYS, WITNESS, seconds=60):
             raise LabError(f"the gateways and the witness do not vote: {first.cluster()}")
-        first.apply(site(self.fabric, self.physical()))
+        first.apply(self.document())
         # Leases begin once all members have been heard for a while. Until then nobody would take over.
         # The second line is that of release 0.1.0, with which an upgrade begins.
         lines = ("the designated forwarder assignment has changed", "the right to forward has changed")
