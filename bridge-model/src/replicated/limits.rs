@@ -3,20 +3,27 @@
 //! A limit that is broken now and was kept before concerns an object that changed. So it suffices to
 //! look, for each of them, at every limit that it has part in. That is done here for the objects that
 //! are provisioned by the thousand: bridges, VLAN links, access ports and static MACs. Where this is
-//! not sure that all is well, [`Topology::check`] decides and says what is wrong; so errors are always
-//! its own.
+//! not sure that all is well, [`Topology::check`] of an excerpt decides and says what is wrong; so errors
+//! are always its own.
 
 use std::ops::Bound;
 
-use super::{Object, ObjectChange};
+use super::{Object, ObjectChange, excerpt};
+use crate::preflight::capacity::object_count;
 use crate::topology::{
-    AccessPort, Binding, Bridge, LinkKey, Mirror, StaticMac, Topology, TopologyError, TrunkPort,
-    VlanLink,
+    AccessPort, Binding, Bridge, Index, LinkKey, StaticMac, Topology, TopologyError, VlanLink,
 };
 use crate::types::Name;
 
-/// The most changes that are looked at one by one: each takes a walk over its kind.
-const FEW: usize = 16;
+/// The most changes that are looked at one by one: each may take a walk over its bridge.
+const FEW: usize = 64;
+
+impl Topology {
+    /// What [`Topology::check`] says of a site that was made from `valid`, at the cost of what differs.
+    pub(crate) fn check_since(&self, valid: &Self) -> Result<(), Vec<TopologyError>> {
+        check_after(self, &valid.changes_to(self))
+    }
+}
 
 /// What [`Topology::check`] says of a site that kept the limits before `changes` were made.
 pub(super) fn check_after(
@@ -25,6 +32,8 @@ pub(super) fn check_after(
 ) -> Result<(), Vec<TopologyError>> {
     if changes.len() <= FEW && changes.iter().all(|change| is_sound(site, change)) {
         Ok(())
+    } else if changes.len() <= FEW.max(object_count(site) / 8) {
+        excerpt::around(site, changes).check()
     } else {
         site.check()
     }
@@ -32,56 +41,50 @@ pub(super) fn check_after(
 
 /// Whether an object that changed surely breaks no limit.
 fn is_sound(site: &Topology, change: &ObjectChange) -> bool {
+    let index = &*site.index();
+    let link_may_go =
+        |link: &VlanLink| site.statics_of(&link.bridge).all(|entry| entry.vid.is_none());
+    let port_may_go = |port: &AccessPort| index.statics_of_port(&port.name).next().is_none();
     match (change.before.as_ref().map(Object::bare), change.after.as_ref().map(Object::bare)) {
-        (None, Some(Object::Bridge(after))) => bridge(site, None, after),
+        // Only its description or labels changed.
+        (before, after) if before == after => true,
+        (None, Some(Object::Bridge(after))) => bridge(index, None, after),
         (Some(Object::Bridge(before)), Some(Object::Bridge(after))) => {
-            bridge(site, Some(before), after)
+            bridge(index, Some(before), after)
         }
-        (Some(Object::Bridge(before)), None) => !is_used(site, &before.name),
-        (None, Some(Object::VlanLink(after))) => link(site, after),
+        (Some(Object::Bridge(Bridge { name, .. })), None) => {
+            index.attachment_count(name) == 0 && site.statics_of(name).next().is_none()
+        }
+        (None, Some(Object::VlanLink(after))) => link(site, index, after),
         (Some(Object::VlanLink(before)), Some(Object::VlanLink(after))) => {
-            has_no_statics_if(site, before.bridge != after.bridge) && link(site, after)
+            (before.bridge == after.bridge || link_may_go(before)) && link(site, index, after)
         }
-        (None, Some(Object::AccessPort(after))) => port(site, after),
+        (Some(Object::VlanLink(before)), None) => link_may_go(before),
+        (None, Some(Object::AccessPort(after))) => port(site, index, after),
         (Some(Object::AccessPort(before)), Some(Object::AccessPort(after))) => {
-            has_no_statics_if(site, before.bridge != after.bridge) && port(site, after)
+            (before.bridge == after.bridge || port_may_go(before)) && port(site, index, after)
         }
-        (Some(Object::VlanLink(_) | Object::AccessPort(_)), None) => has_no_statics_if(site, true),
+        (Some(Object::AccessPort(before)), None) => port_may_go(before),
         (_, Some(Object::StaticMac(after))) => static_mac(site, after),
         (Some(Object::StaticMac(_)), None) => true,
         _ => false,
     }
 }
 
-/// Static MACs follow from links and ports: those of a site with any are left to the full check.
-fn has_no_statics_if(site: &Topology, concerned: bool) -> bool {
-    !concerned || site.static_macs.is_empty()
-}
-
 /// Nobody referred to a new bridge before; whoever does now has changed too.
-fn bridge(site: &Topology, before: Option<&Bridge>, after: &Bridge) -> bool {
+fn bridge(index: &Index, before: Option<&Bridge>, after: &Bridge) -> bool {
     let is_alike = before.is_none_or(|before| {
         before.transparent == after.transparent
             && before.dot1q_tunnel == after.dot1q_tunnel
             && before.vni.is_some() == after.vni.is_some()
     });
-    let is_vni_free = || {
-        let mut holders = site.bridges.values().filter(|other| other.vni == after.vni);
-        holders.all(|holder| holder.name == after.name)
-    };
+    let is_free = |vni| index.bridges_with_vni(vni).all(|holder| *holder == after.name);
     let has_no_new_group = after.flood_group.is_none()
         || before.is_some_and(|before| before.flood_group == after.flood_group);
-    is_alike && has_no_new_group && (after.vni.is_none() || is_vni_free())
+    is_alike && has_no_new_group && after.vni.is_none_or(is_free)
 }
 
-fn is_used(site: &Topology, bridge: &Name) -> bool {
-    site.vlan_links.values().any(|link| link.bridge == *bridge)
-        || site.access_ports.values().any(|port| port.bridge == *bridge)
-        || site.static_macs.keys().any(|key| key.bridge == *bridge)
-        || site.tunnels.values().any(|tunnel| tunnel.bridges.contains(bridge))
-}
-
-fn link(site: &Topology, link: &VlanLink) -> bool {
+fn link(site: &Topology, index: &Index, link: &VlanLink) -> bool {
     let LinkKey { gateway_bridge, vid, inner_vid } = &link.key;
     let leads_to_plain = site.bridges.get(&link.bridge).is_some_and(|bridge| !bridge.transparent);
     let is_vid_free = || {
@@ -95,49 +98,39 @@ fn link(site: &Topology, link: &VlanLink) -> bool {
         !next.is_some_and(|(key, _)| key.vid == *vid && key.gateway_bridge == *gateway_bridge)
     };
     let is_alone = || {
-        let mut others = site.links_of(gateway_bridge).filter(|other| other.key != link.key);
-        !others.any(|other| !other.join && other.bridge == link.bridge)
-    };
-    // A trunk without a list carries every VID with a link.
-    let is_underlay = || {
-        let mut links = site.hosts.values().flat_map(|host| &host.underlay);
-        links.any(|underlay| underlay.vlan == Some(*vid))
+        let others = index.links_of_bridge(&link.bridge).filter(|other| **other != link.key);
+        let mut others = others.filter(|other| other.gateway_bridge == *gateway_bridge);
+        others.all(|other| site.vlan_links[other].join)
     };
     leads_to_plain
         && site.gateway_bridges.contains_key(gateway_bridge)
         && is_vid_free()
         && (link.join || is_alone())
-        && !is_underlay()
+        // A trunk without a list carries every VID with a link.
+        && !index.is_underlay_vlan(*vid)
 }
 
-fn port(site: &Topology, port: &AccessPort) -> bool {
-    let is_name_free =
-        || !site.trunks.contains_key(&port.name) && !site.tunnels.contains_key(&port.name);
-    let shares_tags = |bridge: &Bridge| {
-        let is_beside = |trunk: &TrunkPort| trunk.binding() == port.binding.as_ref();
-        bridge.dot1q_tunnel && site.trunks.values().any(is_beside)
+fn port(site: &Topology, index: &Index, port: &AccessPort) -> bool {
+    let Some(bridge) = site.bridges.get(&port.bridge) else { return false };
+    let fits_trunk = |trunk: &Name| site.trunks[trunk].native.is_none() && !bridge.dot1q_tunnel;
+    let is_free = |binding: &Binding| {
+        is_for_ports(site, index, binding)
+            && index.trunks_on(binding).all(fits_trunk)
+            && index.ports_on(binding).all(|other| *other == port.name)
     };
-    site.bridges.get(&port.bridge).is_some_and(|bridge| !shares_tags(bridge))
-        && is_name_free()
+    !site.trunks.contains_key(&port.name)
+        && !site.tunnels.contains_key(&port.name)
         && port.mirror.to.is_none()
-        && port.binding.as_ref().is_none_or(|binding| is_free(site, &port.name, binding))
+        && port.binding.as_ref().is_none_or(is_free)
 }
 
-/// Whether nothing but `port` is on an interface, apart from a trunk without untagged frames.
-fn is_free(site: &Topology, port: &Name, binding: &Binding) -> bool {
+/// Whether the host exists, and no underlay link, LAG or mirror has the interface.
+fn is_for_ports(site: &Topology, index: &Index, binding: &Binding) -> bool {
     let Some(host) = site.hosts.get(&binding.host) else { return false };
-    let is_native = |trunk: &TrunkPort| trunk.native.is_some() && trunk.binding() == Some(binding);
-    let is_other =
-        |other: &AccessPort| other.binding.as_ref() == Some(binding) && other.name != *port;
     let is_underlay = host.underlay.iter().any(|link| {
         link.interface == binding.interface || link.kernel.as_ref() == Some(&binding.interface)
     });
-    // On whichever host.
-    let is_mirror = |mirror: &Mirror| mirror.to.as_ref() == Some(&binding.interface);
-    !is_underlay
-        && !site.lags.values().any(|lag| lag.members.contains(binding))
-        && !site.trunks.values().any(|trunk| is_native(trunk) || is_mirror(&trunk.mirror))
-        && !site.access_ports.values().any(|other| is_other(other) || is_mirror(&other.mirror))
+    !is_underlay && !index.is_lag_member(binding) && !index.is_mirror_target(&binding.interface)
 }
 
 fn static_mac(site: &Topology, entry: &StaticMac) -> bool {
@@ -153,6 +146,7 @@ fn static_mac(site: &Topology, entry: &StaticMac) -> bool {
 mod tests {
     use super::*;
     use crate::site;
+    use crate::topology::Mirror;
 
     const SITE: &str = "
 hosts:

@@ -14,6 +14,7 @@ mod blocks;
 mod command;
 mod drain;
 mod edit;
+mod excerpt;
 mod history;
 mod limits;
 mod members;
@@ -48,7 +49,7 @@ pub use waiting::Waiting;
 
 use crate::assignment::{Assignment, Assignments, Generation};
 use crate::topology::{ObjectRef, Topology};
-use crate::types::Revision;
+use crate::types::{Revision, SharedMap};
 
 /// Milliseconds since 1970, by the clock of whoever led the cluster.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -84,7 +85,7 @@ pub struct Replicated {
     /// The site. It keeps the limits.
     pub topology: Arc<Topology>,
     /// One for each object of the site.
-    pub stamps: Arc<BTreeMap<ObjectRef, Stamp>>,
+    pub stamps: SharedMap<ObjectRef, Stamp>,
     /// How the site came to be what it is.
     pub history: History,
     /// Requests that were answered.

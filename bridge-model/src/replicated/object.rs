@@ -49,7 +49,7 @@ impl Object {
     pub fn settings(&self) -> Vec<(&'static str, Value)> {
         let mut alone = Topology::default();
         alone.put(self.clone());
-        let fields = alone.described().into_iter().flat_map(|(_, fields)| fields);
+        let fields = alone.described().flat_map(|(_, fields)| fields);
         fields.map(|field| (field.key, field.value)).collect()
     }
 
@@ -255,13 +255,6 @@ impl Topology {
         }
     }
 
-    /// Undoes these changes.
-    pub(super) fn undo(&mut self, changes: &[ObjectChange]) {
-        for change in changes {
-            self.set(&change.object, change.before.as_ref());
-        }
-    }
-
     fn set(&mut self, object: &ObjectRef, to: Option<&Object>) {
         match to {
             Some(to) => self.put(to.clone()),
@@ -276,15 +269,12 @@ fn compare<K: Ord, T: Clone + PartialEq>(
     wrap: fn(T) -> Object,
     found: &mut Vec<ObjectChange>,
 ) {
-    for (key, before) in old {
-        let after = new.get(key);
-        if after != Some(before) {
-            let (before, after) = (wrap(before.clone()), after.cloned().map(wrap));
-            found.push(ObjectChange { object: before.reference(), before: Some(before), after });
-        }
-    }
-    for (_, after) in new.iter().filter(|(key, _)| !old.contains_key(*key)) {
-        let after = wrap(after.clone());
-        found.push(ObjectChange { object: after.reference(), before: None, after: Some(after) });
-    }
+    found.extend(old.diff(new).into_iter().filter_map(|(_, before, after)| {
+        let (before, after) = (before.cloned().map(wrap), after.cloned().map(wrap));
+        Some(ObjectChange {
+            object: before.as_ref().or(after.as_ref())?.reference(),
+            before,
+            after,
+        })
+    }));
 }

@@ -192,7 +192,7 @@ impl Replicated {
     }
 
     fn stamp(&mut self, objects: &[ObjectChange], revision: Revision) {
-        let stamps = Arc::make_mut(&mut self.stamps);
+        let stamps = &mut self.stamps;
         for change in objects {
             if change.after.is_none() {
                 stamps.remove(&change.object);
@@ -220,15 +220,16 @@ impl Replicated {
 
 /// Makes a planned change of a site, or leaves it as it is if that would break limits.
 fn make(topology: &mut Arc<Topology>, plan: &Plan) -> Result<(), Refusal> {
-    // Copies the site only if somebody else holds it.
-    let site = Arc::make_mut(topology);
+    // Before the clone, so that no other change of this site has to catch up again.
+    topology.index();
+    let mut site = Topology::clone(topology);
     site.make(&plan.objects);
     if plan.is_checked
-        && let Err(errors) = limits::check_after(site, &plan.objects)
+        && let Err(errors) = limits::check_after(&site, &plan.objects)
     {
-        site.undo(&plan.objects);
-        let errors = errors.into_iter().map(|error| error.of_change(site));
+        let errors = errors.into_iter().map(|error| error.of_change(topology));
         return Err(Refusal::Limits(errors.collect()));
     }
+    *topology = Arc::new(site);
     Ok(())
 }

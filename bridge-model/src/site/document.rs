@@ -11,6 +11,7 @@ use super::suggest::Suggestions;
 use super::values::{self, Errors};
 use super::{failover, metadata};
 use crate::nearest::nearest;
+use crate::preflight::capacity::object_count;
 use crate::text::Shortened;
 use crate::topology::{Failover, Kind, ObjectRef, Prune, Topology, TopologyError};
 use crate::types::SharedMap;
@@ -163,7 +164,9 @@ impl<'n> Document<'n> {
             return;
         }
         let whole = base.merge(&self.topology, Prune::Keep);
-        let errors = whole.check().err().unwrap_or_default();
+        let is_small_part = object_count(&self.topology) < object_count(base) / 8;
+        let checked = if is_small_part { whole.check_since(base) } else { whole.check() };
+        let errors = checked.err().unwrap_or_default();
         let mut missing = Vec::new();
         for error in &errors {
             let target = match error {

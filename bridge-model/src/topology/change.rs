@@ -80,7 +80,7 @@ fn properties(fields: &[Field]) -> impl Iterator<Item = (String, String)> + '_ {
 impl Topology {
     /// What changes when `newer` replaces this description, in the order of [`super::Kind::ALL`].
     pub fn diff(&self, newer: &Self) -> Vec<Difference> {
-        let mut old: BTreeMap<_, _> = self.described_unlike(newer).into_iter().collect();
+        let mut old: BTreeMap<_, _> = self.described_unlike(newer).collect();
         let mut differences = Vec::new();
         for (object, fields) in newer.described_unlike(self) {
             match old.remove(&object) {
@@ -122,7 +122,11 @@ impl Topology {
             return newer.clone();
         }
         let mut merged = self.clone();
-        merged.metadata.retain(|object, _| newer.bare_object(object).is_none());
+        if !self.metadata.is_empty() {
+            for object in newer.objects() {
+                merged.metadata.remove(&object);
+            }
+        }
         let newer = newer.clone();
         merged.metadata.extend(newer.metadata);
         merged.hosts.extend(newer.hosts);

@@ -139,8 +139,7 @@ impl Topology {
             Kind::TunnelZone => self.tunnel_zones.contains_key(id),
             Kind::Tunnel => self.tunnels.contains_key(id),
             Kind::Failover => self.failover.is_some() && id == super::Failover::ID,
-            Kind::VlanLink => self.vlan_links.keys().any(|key| key.to_string() == id),
-            Kind::StaticMac => self.static_macs.keys().any(|key| key.to_string() == id),
+            Kind::VlanLink | Kind::StaticMac => self.bare_object(object).is_some(),
         }
     }
 
@@ -416,19 +415,19 @@ impl Topology {
         }
         let trunk = self.trunks.get(&entry.port)?;
         let port = the(Kind::Trunk, &trunk.name);
-        let mut links = self.links_of(&trunk.gateway_bridge);
-        if !links.any(|link| link.bridge == bridge.name) {
-            return Some(TopologyError::StaticElsewhere { object, port });
-        }
-        let Some((vid, inner_vid)) = entry.vid else {
-            return Some(TopologyError::StaticNeedsVid { object, port });
+        let leads = |(vid, inner_vid)| {
+            let key = LinkKey { gateway_bridge: trunk.gateway_bridge.clone(), vid, inner_vid };
+            self.vlan_links.get(&key).is_some_and(|link| link.bridge == bridge.name)
+                && trunk.allows(vid)
         };
-        let key = LinkKey { gateway_bridge: trunk.gateway_bridge.clone(), vid, inner_vid };
-        let leads = self.vlan_links.get(&key).is_some_and(|link| link.bridge == bridge.name);
-        if leads && trunk.allowed.as_ref().is_none_or(|allowed| allowed.contains(vid)) {
-            None
-        } else {
-            Some(TopologyError::StaticWrongVid { object, port, vid })
+        if entry.vid.is_some_and(leads) {
+            return None;
         }
+        let is_linked = self.links_of(&trunk.gateway_bridge).any(|link| link.bridge == bridge.name);
+        Some(match entry.vid {
+            _ if !is_linked => TopologyError::StaticElsewhere { object, port },
+            None => TopologyError::StaticNeedsVid { object, port },
+            Some((vid, _)) => TopologyError::StaticWrongVid { object, port, vid },
+        })
     }
 }

@@ -1,7 +1,6 @@
 //! Every object as a list of fields, from which the site file and the differences between two sites
 //! are written.
 
-use std::collections::BTreeSet;
 use std::fmt;
 
 use super::{Failover, Kind, ObjectRef, Topology};
@@ -9,69 +8,71 @@ use crate::site::keys::{Field, Mapping};
 use crate::site::{failover, metadata};
 use crate::types::SharedMap;
 
-/// The objects of a site that are not the same in another.
-struct Unlike<'a> {
-    site: &'a Topology,
-    relabelled: BTreeSet<&'a ObjectRef>,
-    objects: Vec<(ObjectRef, Vec<Field>)>,
-}
+/// An object with its fields.
+type Described = (ObjectRef, Vec<Field>);
 
-impl Unlike<'_> {
-    fn is_relabelled(&self, kind: Kind, id: impl fmt::Display) -> bool {
-        !self.relabelled.is_empty() && self.relabelled.contains(&ObjectRef::new(kind, id))
-    }
-
-    fn add(&mut self, object: ObjectRef, mut fields: Vec<Field>) {
-        fields.extend(metadata::fields(self.site.metadata.get(&object)));
-        self.objects.push((object, fields));
-    }
-
-    fn add_all<K: fmt::Display + Ord, T: Mapping + PartialEq>(
-        &mut self,
-        kind: Kind,
-        objects: &SharedMap<K, T>,
-        others: &SharedMap<K, T>,
-    ) {
-        for (id, object) in objects {
-            if others.get(id) != Some(object) || self.is_relabelled(kind, id) {
-                self.add(ObjectRef::new(kind, id), object.fields());
-            }
-        }
-    }
+/// Those of `objects` that are not the same in `others`.
+fn unlike<'a, K: fmt::Display + Ord, T: Mapping + PartialEq>(
+    kind: Kind,
+    objects: &'a SharedMap<K, T>,
+    others: Option<&'a SharedMap<K, T>>,
+) -> impl Iterator<Item = Described> + 'a {
+    let all = others.is_none().then_some(objects).into_iter().flatten();
+    let differing = others.into_iter().flat_map(|others| objects.diff(others));
+    all.chain(differing.filter_map(|(id, object, _)| Some((id, object?))))
+        .map(move |(id, object)| (ObjectRef::new(kind, id), object.fields()))
 }
 
 impl Topology {
     /// Every object with its fields, kind by kind in the order of [`Kind::ALL`].
-    pub(crate) fn described(&self) -> Vec<(ObjectRef, Vec<Field>)> {
-        self.described_unlike(&Self::default())
+    pub(crate) fn described(&self) -> impl Iterator<Item = Described> {
+        self.describe(None)
     }
 
-    /// The same without the objects that are alike in `other`: of thousands, few differ between two
-    /// revisions.
-    pub(super) fn described_unlike(&self, other: &Self) -> Vec<(ObjectRef, Vec<Field>)> {
-        let relabelled = self.metadata_unlike(other);
-        let mut found = Unlike { site: self, relabelled, objects: Vec::new() };
-        found.add_all(Kind::Host, &self.hosts, &other.hosts);
-        found.add_all(Kind::Bridge, &self.bridges, &other.bridges);
-        found.add_all(Kind::GatewayBridge, &self.gateway_bridges, &other.gateway_bridges);
-        found.add_all(Kind::Lag, &self.lags, &other.lags);
-        found.add_all(Kind::Trunk, &self.trunks, &other.trunks);
-        found.add_all(Kind::VlanLink, &self.vlan_links, &other.vlan_links);
-        found.add_all(Kind::AccessPort, &self.access_ports, &other.access_ports);
-        found.add_all(Kind::StaticMac, &self.static_macs, &other.static_macs);
-        found.add_all(Kind::TunnelZone, &self.tunnel_zones, &other.tunnel_zones);
-        found.add_all(Kind::Tunnel, &self.tunnels, &other.tunnels);
-        if let Some(timers) = self.failover
-            && (self.failover != other.failover
-                || found.is_relabelled(Kind::Failover, Failover::ID))
-        {
-            found.add(Failover::reference(), failover::fields(timers));
-        }
-        found.objects
+    /// The objects that are not the same in `other`, in no order. It costs as much as differs.
+    pub(crate) fn described_unlike<'a>(
+        &'a self,
+        other: &'a Self,
+    ) -> impl Iterator<Item = Described> + 'a {
+        let relabelled = self.metadata_unlike(other).into_iter();
+        let relabelled =
+            relabelled.filter(|name| self.bare_object(name) == other.bare_object(name));
+        let relabelled = relabelled.filter_map(|name| {
+            let mut alone = Self::default();
+            alone.put(self.object(name)?);
+            alone.described().next()
+        });
+        self.describe(Some(other)).chain(relabelled)
+    }
+
+    /// Leaves out the objects that `other` has too, with whatever description and labels.
+    fn describe<'a>(&'a self, other: Option<&'a Self>) -> impl Iterator<Item = Described> + 'a {
+        let timers = self.failover.filter(|_| other.is_none_or(|o| o.failover != self.failover));
+        let kinds: [Box<dyn Iterator<Item = Described>>; 10] = [
+            Box::new(unlike(Kind::Host, &self.hosts, other.map(|o| &o.hosts))),
+            Box::new(unlike(Kind::Bridge, &self.bridges, other.map(|o| &o.bridges))),
+            Box::new(unlike(
+                Kind::GatewayBridge,
+                &self.gateway_bridges,
+                other.map(|o| &o.gateway_bridges),
+            )),
+            Box::new(unlike(Kind::Lag, &self.lags, other.map(|o| &o.lags))),
+            Box::new(unlike(Kind::Trunk, &self.trunks, other.map(|o| &o.trunks))),
+            Box::new(unlike(Kind::VlanLink, &self.vlan_links, other.map(|o| &o.vlan_links))),
+            Box::new(unlike(Kind::AccessPort, &self.access_ports, other.map(|o| &o.access_ports))),
+            Box::new(unlike(Kind::StaticMac, &self.static_macs, other.map(|o| &o.static_macs))),
+            Box::new(unlike(Kind::TunnelZone, &self.tunnel_zones, other.map(|o| &o.tunnel_zones))),
+            Box::new(unlike(Kind::Tunnel, &self.tunnels, other.map(|o| &o.tunnels))),
+        ];
+        let timers = timers.map(|timers| (Failover::reference(), failover::fields(timers)));
+        kinds.into_iter().flatten().chain(timers).map(|(object, mut fields)| {
+            fields.extend(metadata::fields(self.metadata.get(&object)));
+            (object, fields)
+        })
     }
 
     /// Every object, kind by kind in the order of [`Kind::ALL`].
     pub fn objects(&self) -> impl Iterator<Item = ObjectRef> + '_ {
-        self.described().into_iter().map(|(object, _)| object)
+        self.described().map(|(object, _)| object)
     }
 }

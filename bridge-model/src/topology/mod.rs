@@ -11,6 +11,7 @@ mod error;
 mod failover;
 mod fields;
 mod fragmentation;
+mod index;
 mod lag;
 mod mac_policy;
 mod metadata;
@@ -31,6 +32,7 @@ pub use change::{Change, Difference, Prune};
 pub use error::TopologyError;
 pub use failover::{Failover, InvalidFailover};
 pub use fragmentation::Fragmentation;
+pub use index::{Index, IndexCache};
 pub use lag::{LacpOptions, Lag};
 pub use mac_policy::MacPolicy;
 pub use metadata::{InvalidMetadata, Metadata};
@@ -52,7 +54,7 @@ pub use selector::{InvalidSelector, Selector};
 pub use value::Value;
 pub use vlan_set::VlanSet;
 
-use crate::types::{Name, SegmentId, SharedMap, VlanId};
+use crate::types::{MacAddr, Name, SegmentId, SharedMap, VlanId};
 
 /// All objects of a site. Any combination of objects can be held; [`Topology::check`] says whether
 /// it keeps the limits.
@@ -83,6 +85,8 @@ pub struct Topology {
     pub failover: Option<Failover>,
     /// Descriptions and labels, of those objects that have any.
     pub metadata: SharedMap<ObjectRef, Metadata>,
+    /// For [`Topology::index`].
+    pub index_cache: IndexCache,
 }
 
 impl Topology {
@@ -98,8 +102,7 @@ impl Topology {
 
     /// The objects whose description or labels are not the same in `other`.
     pub(crate) fn metadata_unlike<'a>(&'a self, other: &'a Self) -> BTreeSet<&'a ObjectRef> {
-        let objects = self.metadata.keys().chain(other.metadata.keys());
-        objects.filter(|object| self.metadata.get(object) != other.metadata.get(object)).collect()
+        self.metadata.diff(&other.metadata).into_iter().map(|(object, ..)| object).collect()
     }
 
     /// The VLAN links of one gateway bridge, by VID.
@@ -113,6 +116,14 @@ impl Topology {
             .range(first..)
             .take_while(move |(key, _)| key.gateway_bridge == *gateway_bridge)
             .map(|(_, link)| link)
+    }
+
+    /// The static MACs of one bridge, by address.
+    pub fn statics_of<'a>(&'a self, bridge: &'a Name) -> impl Iterator<Item = &'a StaticMac> + 'a {
+        let lowest = MacAddr::from_u64(1).try_into().ok();
+        let first = lowest.map(|mac| StaticKey { bridge: bridge.clone(), mac, payload_vid: None });
+        let entries = first.into_iter().flat_map(|first| self.static_macs.range(first..));
+        entries.take_while(move |(key, _)| key.bridge == *bridge).map(|(_, entry)| entry)
     }
 
     /// The number by which hosts tell each other the segment of each VLAN link: its place among those of the
@@ -129,7 +140,7 @@ impl Topology {
 
     /// The VIDs of one gateway bridge that have a VLAN link.
     pub fn linked_vids(&self, gateway_bridge: &Name) -> VlanSet {
-        self.links_of(gateway_bridge).map(|link| link.key.vid).collect()
+        self.index().linked_vids(gateway_bridge).cloned().unwrap_or_default()
     }
 
     /// The VIDs that a trunk carries: its allowed list, by default every VID with a link and, with transit, a

@@ -32,6 +32,14 @@ impl VlanSet {
         }
     }
 
+    /// Removes `vid`.
+    pub fn remove(&mut self, vid: VlanId) {
+        let (word, bit) = place(vid);
+        if let Some(word) = self.0.get_mut(word) {
+            *word &= !bit;
+        }
+    }
+
     /// Adds every VID from `first` to `last`, both included.
     pub fn insert_range(&mut self, first: VlanId, last: VlanId) {
         let ((first_word, first_bit), (last_word, last_bit)) = (place(first), place(last));

@@ -83,6 +83,12 @@ impl<K: Ord, V> SharedMap<K, V> {
         self.entries.range(range)
     }
 
+    /// Whether `other` is a clone of this map, and neither was written since.
+    pub fn is_clone_of(&self, other: &Self) -> bool {
+        Arc::ptr_eq(&self.origin, &other.origin)
+            && self.journal.first().map(ptr::from_ref) == other.journal.first().map(ptr::from_ref)
+    }
+
     /// The keys whose values differ, ascending, each with its value here and in `newer`.
     pub fn diff<'a>(&'a self, newer: &'a Self) -> Vec<(&'a K, Option<&'a V>, Option<&'a V>)>
     where

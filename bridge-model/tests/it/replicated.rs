@@ -4,6 +4,7 @@ mod bulk;
 mod cluster;
 mod drafts;
 mod few;
+mod incremental;
 mod properties;
 mod trials;
 

@@ -1,6 +1,5 @@
 //! The whole state, both ways: what a snapshot holds.
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bridge_model::replicated::{
@@ -8,7 +7,7 @@ use bridge_model::replicated::{
     Replicated, Requests, Stamp, Tokens, Trial, WallTime,
 };
 use bridge_model::topology::{ObjectRef, Topology};
-use bridge_model::types::Revision;
+use bridge_model::types::{Revision, SharedMap};
 
 use super::command::request_id;
 use super::rotation::{authorities, authorities_to_wire};
@@ -146,7 +145,7 @@ pub fn state(path: &str, message: &cluster::State) -> Read<Replicated> {
         cluster: ClusterId(octets(&at("cluster_id"), &message.cluster_id)?),
         clock: WallTime(message.clock_ms),
         revision: Revision(message.revision),
-        stamps: Arc::new(stamps(&at("stamps"), &topology, &message.stamps)?),
+        stamps: stamps(&at("stamps"), &topology, &message.stamps)?,
         topology: Arc::new(topology),
         history: History::new(history, Revision(message.forgotten)),
         requests: Requests::new(each(&at("requests"), &message.requests, remembered)?),
@@ -173,7 +172,7 @@ fn stamps(
     path: &str,
     topology: &Topology,
     stamps: &[cluster::Stamp],
-) -> Result<BTreeMap<ObjectRef, Stamp>, BadField> {
+) -> Result<SharedMap<ObjectRef, Stamp>, BadField> {
     let objects = topology.all_objects();
     if objects.len() != stamps.len() {
         let why = format!("{} of them for {} objects", stamps.len(), objects.len());

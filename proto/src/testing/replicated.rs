@@ -304,7 +304,7 @@ pub(crate) fn state() -> BoxedStrategy<Replicated> {
                 clock,
                 revision: changed,
                 topology: Arc::new(topology),
-                stamps: Arc::new(stamps),
+                stamps,
                 history: History::new(history.into_iter().map(Arc::new), forgotten),
                 requests: Requests::new(requests),
                 trial: trial.map(|(revision, deadline)| Trial { revision, deadline }),

@@ -187,7 +187,7 @@ impl Cursor {
         later: &'a [Arc<Record>],
     ) -> BTreeMap<&'a ObjectRef, Version<'a>> {
         let range = (after.map_or(Bound::Unbounded, Bound::Excluded), Bound::Unbounded);
-        let stamps = state.stamps.range::<ObjectRef, _>(range).filter(|(name, _)| self.wants(name));
+        let stamps = state.stamps.range(range).filter(|(name, _)| self.wants(name));
         let current = stamps.map(|(name, stamp)| (name, Version::Current(stamp.changed)));
         let mut versions: BTreeMap<_, _> = current.take(BATCH_EVENTS).collect();
         // The oldest record has the last word.

@@ -1,0 +1,317 @@
+//! The references of a site, read backwards: the ports of a bridge, the zones of a host, and so on.
+
+mod relation;
+
+use std::fmt;
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+
+use rpds::RedBlackTreeMapSync;
+
+use self::relation::Relation;
+use super::{Binding, LinkKey, StaticKey, Topology, VlanSet};
+use crate::types::{Name, VlanId, Vni};
+
+/// See the module. Every list ascends, and names objects whether or not what they refer to exists.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Index {
+    /// The site that it describes.
+    site: Topology,
+    /// Host and name of each access port.
+    ports_by_bridge: Relation<Name, (Option<Name>, Name)>,
+    /// Interface and name of each bound access port.
+    ports_by_host: Relation<Name, (Name, Name)>,
+    ports_by_mirror: Relation<Name, Name>,
+    links_by_bridge: Relation<Name, LinkKey>,
+    linked_by_gateway: RedBlackTreeMapSync<Name, Linked>,
+    trunks_by_gateway: Relation<Name, Name>,
+    trunks_by_binding: Relation<Binding, Name>,
+    trunks_by_mirror: Relation<Name, Name>,
+    lags_by_member: Relation<Binding, Name>,
+    tunnels_by_bridge: Relation<Name, Name>,
+    tunnels_by_zone: Relation<Name, Name>,
+    zones_by_host: Relation<Name, Name>,
+    bridges_by_vni: Relation<Vni, Name>,
+    hosts_by_underlay_vlan: Relation<VlanId, Name>,
+    statics_by_port: Relation<Name, StaticKey>,
+}
+
+/// The outer VIDs of the VLAN links of one gateway bridge.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+struct Linked {
+    vids: VlanSet,
+    /// How many links a VID has besides its first (QinQ), if any.
+    further: RedBlackTreeMapSync<VlanId, usize>,
+}
+
+impl Linked {
+    fn add(&mut self, vid: VlanId) {
+        if self.vids.contains(vid) {
+            self.further.insert_mut(vid, self.further.get(&vid).map_or(1, |count| count + 1));
+        }
+        self.vids.insert(vid);
+    }
+
+    fn remove(&mut self, vid: VlanId) {
+        match self.further.get(&vid).copied() {
+            None => self.vids.remove(vid),
+            Some(1) => _ = self.further.remove_mut(&vid),
+            Some(count) => self.further.insert_mut(vid, count - 1),
+        }
+    }
+}
+
+impl Index {
+    /// The access ports of a bridge: the unbound ones, then host by host.
+    pub fn ports_of_bridge(&self, bridge: &Name) -> impl Iterator<Item = &Name> + use<'_> {
+        self.ports_by_bridge.of(bridge).map(|(_, port)| port)
+    }
+
+    /// The host and the name of each bound access port of a bridge.
+    pub fn bound_ports(&self, bridge: &Name) -> impl Iterator<Item = (&Name, &Name)> + use<'_> {
+        self.ports_by_bridge.of(bridge).filter_map(|(host, port)| Some((host.as_ref()?, port)))
+    }
+
+    /// The hosts that have an access port of a bridge, each once.
+    pub fn port_hosts(&self, bridge: &Name) -> impl Iterator<Item = &Name> + use<'_> {
+        let mut last = None;
+        let hosts = self.bound_ports(bridge).map(|(host, _)| host);
+        hosts.filter(move |host| last.replace(*host) != Some(*host))
+    }
+
+    /// The access ports of a bridge on one host.
+    pub fn ports_at(&self, bridge: &Name, host: &Name) -> impl Iterator<Item = &Name> + use<'_> {
+        let host = Some(host.clone());
+        let ports = self.ports_by_bridge.starting_at(bridge, (host.clone(), Name::VACANT));
+        ports.take_while(move |(on, _)| *on == host).map(|(_, port)| port)
+    }
+
+    /// The access ports of a host, interface by interface.
+    pub fn ports_of_host(&self, host: &Name) -> impl Iterator<Item = &Name> + use<'_> {
+        self.ports_by_host.of(host).map(|(_, port)| port)
+    }
+
+    /// The access ports on an interface.
+    pub fn ports_on(&self, binding: &Binding) -> impl Iterator<Item = &Name> + use<'_> {
+        let interface = binding.interface.clone();
+        let ports =
+            self.ports_by_host.starting_at(&binding.host, (interface.clone(), Name::VACANT));
+        ports.take_while(move |(on, _)| *on == interface).map(|(_, port)| port)
+    }
+
+    /// The VLAN links that lead into a bridge.
+    pub fn links_of_bridge(&self, bridge: &Name) -> impl Iterator<Item = &LinkKey> + use<'_> {
+        self.links_by_bridge.of(bridge)
+    }
+
+    /// The VIDs of a gateway bridge that have a VLAN link, if any has.
+    pub fn linked_vids(&self, gateway: &Name) -> Option<&VlanSet> {
+        self.linked_by_gateway.get(gateway).map(|linked| &linked.vids)
+    }
+
+    /// How many VLAN links of a gateway bridge have their outer VID in `vids`.
+    pub fn link_count(&self, gateway: &Name, vids: &VlanSet) -> usize {
+        let Some(linked) = self.linked_by_gateway.get(gateway) else { return 0 };
+        let further = linked.further.iter().filter(|(vid, _)| vids.contains(**vid));
+        linked.vids.intersection(vids).len() + further.map(|(_, count)| count).sum::<usize>()
+    }
+
+    /// How many access ports, VLAN links and tunnels lead into a bridge.
+    pub fn attachment_count(&self, bridge: &Name) -> usize {
+        self.ports_by_bridge.count(bridge)
+            + self.links_by_bridge.count(bridge)
+            + self.tunnels_by_bridge.count(bridge)
+    }
+
+    /// The trunks of a gateway bridge.
+    pub fn trunks_of_gateway(&self, gateway: &Name) -> impl Iterator<Item = &Name> + use<'_> {
+        self.trunks_by_gateway.of(gateway)
+    }
+
+    /// The trunks that are bound to an interface without a LAG.
+    pub fn trunks_on(&self, binding: &Binding) -> impl Iterator<Item = &Name> + use<'_> {
+        self.trunks_by_binding.of(binding)
+    }
+
+    /// Whether an interface is a member of a LAG.
+    pub fn is_lag_member(&self, binding: &Binding) -> bool {
+        self.lags_by_member.count(binding) > 0
+    }
+
+    /// Whether a port of any host is mirrored to an interface of this name.
+    pub fn is_mirror_target(&self, interface: &Name) -> bool {
+        self.ports_by_mirror.count(interface) + self.trunks_by_mirror.count(interface) > 0
+    }
+
+    /// Whether an underlay link of any host has this VLAN.
+    pub fn is_underlay_vlan(&self, vid: VlanId) -> bool {
+        self.hosts_by_underlay_vlan.count(&vid) > 0
+    }
+
+    /// The tunnels that carry a bridge.
+    pub fn tunnels_of_bridge(&self, bridge: &Name) -> impl Iterator<Item = &Name> + use<'_> {
+        self.tunnels_by_bridge.of(bridge)
+    }
+
+    /// The tunnels of a zone.
+    pub fn tunnels_of_zone(&self, zone: &Name) -> impl Iterator<Item = &Name> + use<'_> {
+        self.tunnels_by_zone.of(zone)
+    }
+
+    /// How many tunnels a zone has.
+    pub fn tunnel_count(&self, zone: &Name) -> usize {
+        self.tunnels_by_zone.count(zone)
+    }
+
+    /// The tunnel zones that list a host.
+    pub fn zones_of_host(&self, host: &Name) -> impl Iterator<Item = &Name> + use<'_> {
+        self.zones_by_host.of(host)
+    }
+
+    /// The bridges that have a VNI: in a valid site, one at most.
+    pub fn bridges_with_vni(&self, vni: Vni) -> impl Iterator<Item = &Name> + use<'_> {
+        self.bridges_by_vni.of(&vni)
+    }
+
+    /// The static MACs behind an access port, a trunk or a tunnel.
+    pub fn statics_of_port(&self, port: &Name) -> impl Iterator<Item = &StaticKey> + use<'_> {
+        self.statics_by_port.of(port)
+    }
+
+    /// Makes it the index of `site`, at the cost of what differs.
+    fn follow(&mut self, site: &Topology) {
+        let before = std::mem::replace(&mut self.site, site.indexed_maps());
+        for (name, old, new) in before.access_ports.diff(&site.access_ports) {
+            self.ports_by_bridge.update((old, new), |port| {
+                [(&port.bridge, (port.binding.as_ref().map(|on| on.host.clone()), name.clone()))]
+            });
+            self.ports_by_host.update((old, new), |port| {
+                port.binding.as_ref().map(|on| (&on.host, (on.interface.clone(), name.clone())))
+            });
+            self.ports_by_mirror.update((old, new), |port| paired(&port.mirror.to, name));
+        }
+        for (key, old, new) in before.vlan_links.diff(&site.vlan_links) {
+            self.links_by_bridge.update((old, new), |link| paired([&link.bridge], key));
+            match (old, new) {
+                (None, _) => self.relink(key, Linked::add),
+                (_, None) => self.relink(key, Linked::remove),
+                _ => {}
+            }
+        }
+        for (name, old, new) in before.trunks.diff(&site.trunks) {
+            self.trunks_by_gateway
+                .update((old, new), |trunk| paired([&trunk.gateway_bridge], name));
+            self.trunks_by_binding.update((old, new), |trunk| paired(trunk.binding(), name));
+            self.trunks_by_mirror.update((old, new), |trunk| paired(&trunk.mirror.to, name));
+        }
+        for (name, old, new) in before.lags.diff(&site.lags) {
+            self.lags_by_member.update((old, new), |lag| paired(&lag.members, name));
+        }
+        for (name, old, new) in before.tunnels.diff(&site.tunnels) {
+            self.tunnels_by_bridge.update((old, new), |tunnel| paired(&tunnel.bridges, name));
+            self.tunnels_by_zone.update((old, new), |tunnel| paired([&tunnel.zone], name));
+        }
+        for (name, old, new) in before.tunnel_zones.diff(&site.tunnel_zones) {
+            self.zones_by_host.update((old, new), |zone| paired(&zone.hosts, name));
+        }
+        for (name, old, new) in before.bridges.diff(&site.bridges) {
+            self.bridges_by_vni.update((old, new), |bridge| paired(&bridge.vni, name));
+        }
+        for (name, old, new) in before.hosts.diff(&site.hosts) {
+            self.hosts_by_underlay_vlan.update((old, new), |host| {
+                paired(host.underlay.iter().filter_map(|link| link.vlan.as_ref()), name)
+            });
+        }
+        for (key, old, new) in before.static_macs.diff(&site.static_macs) {
+            self.statics_by_port.update((old, new), |entry| paired([&entry.port], key));
+        }
+    }
+
+    fn relink(&mut self, key: &LinkKey, change: fn(&mut Linked, VlanId)) {
+        let gateway = &key.gateway_bridge;
+        let mut linked = self.linked_by_gateway.get(gateway).cloned().unwrap_or_default();
+        change(&mut linked, key.vid);
+        if linked.vids.is_empty() {
+            self.linked_by_gateway.remove_mut(gateway);
+        } else {
+            self.linked_by_gateway.insert_mut(gateway.clone(), linked);
+        }
+    }
+}
+
+fn paired<K, V: Clone>(
+    keys: impl IntoIterator<Item = K>,
+    value: &V,
+) -> impl Iterator<Item = (K, V)> {
+    keys.into_iter().map(move |key| (key, value.clone()))
+}
+
+/// The index that a site, or the one that it was cloned from, was last asked for. It is no part of the site's value.
+#[derive(Default)]
+pub struct IndexCache(Mutex<Option<Arc<Index>>>);
+
+impl IndexCache {
+    fn lock(&self) -> MutexGuard<'_, Option<Arc<Index>>> {
+        // A panic during an update leaves it empty.
+        self.0.lock().unwrap_or_else(PoisonError::into_inner)
+    }
+}
+
+impl Clone for IndexCache {
+    fn clone(&self) -> Self {
+        Self(Mutex::new(self.lock().clone()))
+    }
+}
+
+impl PartialEq for IndexCache {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for IndexCache {}
+
+impl fmt::Debug for IndexCache {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.write_str("..")
+    }
+}
+
+impl Topology {
+    /// The index of the site as it is now. It costs as much as was written since the last call, on this site
+    /// or on the one that it was cloned from.
+    pub fn index(&self) -> Arc<Index> {
+        let mut cached = self.index_cache.lock();
+        let mut index = cached.take().unwrap_or_default();
+        if !index.site.has_maps_of(self) {
+            Arc::make_mut(&mut index).follow(self);
+        }
+        Arc::clone(cached.insert(index))
+    }
+
+    fn has_maps_of(&self, other: &Self) -> bool {
+        self.hosts.is_clone_of(&other.hosts)
+            && self.bridges.is_clone_of(&other.bridges)
+            && self.lags.is_clone_of(&other.lags)
+            && self.trunks.is_clone_of(&other.trunks)
+            && self.vlan_links.is_clone_of(&other.vlan_links)
+            && self.access_ports.is_clone_of(&other.access_ports)
+            && self.static_macs.is_clone_of(&other.static_macs)
+            && self.tunnel_zones.is_clone_of(&other.tunnel_zones)
+            && self.tunnels.is_clone_of(&other.tunnels)
+    }
+
+    fn indexed_maps(&self) -> Self {
+        Self {
+            hosts: self.hosts.clone(),
+            bridges: self.bridges.clone(),
+            lags: self.lags.clone(),
+            trunks: self.trunks.clone(),
+            vlan_links: self.vlan_links.clone(),
+            access_ports: self.access_ports.clone(),
+            static_macs: self.static_macs.clone(),
+            tunnel_zones: self.tunnel_zones.clone(),
+            tunnels: self.tunnels.clone(),
+            ..Self::default()
+        }
+    }
+}
