@@ -5,10 +5,12 @@
 //! take it further past one of them.
 
 mod entries;
+mod meter;
 
-use std::collections::BTreeMap;
+use std::collections::BTreeSet;
 
 pub use entries::check_entries;
+pub use meter::Meter;
 
 use crate::site;
 use crate::topology::{Kind, Topology};
@@ -139,9 +141,21 @@ pub fn object_count(site: &Topology) -> usize {
 
 /// Whether the site may change from `before` to `after`.
 pub fn check(before: &Topology, after: &Topology) -> Result<(), Excess> {
-    COUNT_LIMITS.iter().try_for_each(|of| of.check(before, (of.count)(after)))?;
-    check_links(before, after)?;
-    check_size(before, after)
+    Meter::default().check(before, after)
+}
+
+impl Meter {
+    /// As [`check`]. Only a site that is at a limit of documents is written out.
+    pub fn check(&mut self, before: &Topology, after: &Topology) -> Result<(), Excess> {
+        COUNT_LIMITS.iter().try_for_each(|of| of.check(before, (of.count)(after)))?;
+        check_links(before, after)?;
+        self.check_size(before, after)
+    }
+
+    /// As [`check_size`].
+    pub fn check_size(&mut self, before: &Topology, after: &Topology) -> Result<(), Excess> {
+        if self.has_room(after) { Ok(()) } else { check_size(before, after) }
+    }
 }
 
 /// The part of [`check`] that makes sure that the site can be read back.
@@ -167,35 +181,35 @@ pub fn check_size(before: &Topology, after: &Topology) -> Result<(), Excess> {
     Ok(())
 }
 
-/// An upper bound for an export, in which every value but the root and its first key follows one of these bytes.
+/// An upper bound for an export, in which every value but the root and its first key follows a separator.
 fn value_count(yaml: &str) -> usize {
-    2 + yaml.bytes().filter(|byte| matches!(byte, b'{' | b'[' | b',' | b':' | b'\n')).count()
+    2 + separator_count(yaml)
+}
+
+fn separator_count(yaml: &str) -> usize {
+    yaml.bytes().filter(|byte| matches!(byte, b'{' | b'[' | b',' | b':' | b'\n')).count()
 }
 
 fn longest_line(text: &str) -> &str {
     text.lines().max_by_key(|line| line.len()).unwrap_or_default()
 }
 
+/// No bridge with a VNI gets more VLAN links than there are segment numbers.
 fn check_links(before: &Topology, after: &Topology) -> Result<(), Excess> {
-    for (bridge, count) in overfull_bridges(after) {
-        if overfull_bridges(before).get(bridge).is_none_or(|before| count > *before) {
+    let numbered = |site: &Topology, bridge: &Name| {
+        let has_vni = site.bridges.get(bridge).is_some_and(|bridge| bridge.vni.is_some());
+        if has_vni { site.index().links_of_bridge(bridge).count() } else { 0 }
+    };
+    let links = before.vlan_links.diff(&after.vlan_links).into_iter();
+    let linked = links.filter_map(|(_, _, new)| Some(&new?.bridge));
+    let changed = before.bridges.diff(&after.bridges).into_iter().map(|(name, ..)| name);
+    for bridge in linked.chain(changed).collect::<BTreeSet<_>>() {
+        let count = numbered(after, bridge);
+        if count > SegmentId::MAX.0.into() && count > numbered(before, bridge) {
             return Err(Excess::Links { bridge: bridge.clone(), count });
         }
     }
     Ok(())
-}
-
-/// Bridges with a VNI and more VLAN links than there are segment numbers, each with its count of links.
-fn overfull_bridges(site: &Topology) -> BTreeMap<&Name, usize> {
-    let mut counts: BTreeMap<&Name, usize> = BTreeMap::new();
-    for link in site.vlan_links.values() {
-        *counts.entry(&link.bridge).or_default() += 1;
-    }
-    counts.retain(|bridge, count| {
-        *count > SegmentId::MAX.0.into()
-            && site.bridges.get(*bridge).is_some_and(|bridge| bridge.vni.is_some())
-    });
-    counts
 }
 
 #[cfg(test)]

@@ -1,10 +1,11 @@
 //! Who belongs to the cluster, and who of them should vote.
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::fmt;
+use std::sync::Arc;
 
 use super::{Refusal, WallTime};
-use crate::types::Name;
+use crate::types::{Name, SharedMap};
 
 /// A cluster's identity: 16 random octets.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -68,9 +69,10 @@ pub struct Member {
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Members {
     /// By number.
-    members: BTreeMap<NodeId, Member>,
+    members: SharedMap<NodeId, Member>,
+    by_name: SharedMap<Name, NodeId>,
     /// Numbers that are gone.
-    expelled: BTreeSet<NodeId>,
+    expelled: Arc<BTreeSet<NodeId>>,
 }
 
 impl Members {
@@ -79,8 +81,11 @@ impl Members {
         members: impl IntoIterator<Item = Member>,
         expelled: impl IntoIterator<Item = NodeId>,
     ) -> Self {
-        let members = members.into_iter().map(|member| (member.id, member)).collect();
-        Self { members, expelled: expelled.into_iter().collect() }
+        let members: SharedMap<_, _> =
+            members.into_iter().map(|member| (member.id, member)).collect();
+        let by_name =
+            members.values().rev().map(|member| (member.name.clone(), member.id)).collect();
+        Self { members, by_name, expelled: Arc::new(expelled.into_iter().collect()) }
     }
 
     /// Everyone, by number.
@@ -95,7 +100,7 @@ impl Members {
 
     /// The member with this name.
     pub fn by_name(&self, name: &Name) -> Option<&Member> {
-        self.members.values().find(|member| member.name == *name)
+        self.members.get(self.by_name.get(name)?)
     }
 
     /// Numbers of former members.
@@ -119,12 +124,14 @@ impl Members {
 
     /// Makes the first member.
     pub(super) fn found(&mut self, member: Member) {
+        self.by_name.insert(member.name.clone(), member.id);
         self.members.insert(member.id, member);
     }
 
     /// Adds a member.
     pub(super) fn admit(&mut self, member: Member) -> Result<(), Refusal> {
         self.check_name(&member)?;
+        self.by_name.insert(member.name.clone(), member.id);
         self.members.insert(member.id, member);
         Ok(())
     }
@@ -136,6 +143,8 @@ impl Members {
         }
         self.check_name(new)?;
         let member = self.members.get_mut(&new.id).ok_or(Refusal::NoSuchMember(new.id))?;
+        self.by_name.remove(&member.name);
+        self.by_name.insert(new.name.clone(), new.id);
         member.name = new.name.clone();
         member.address.clone_from(&new.address);
         member.key = new.key;
@@ -145,12 +154,15 @@ impl Members {
     /// Removes a member, unless nobody could vote without it.
     pub(super) fn expel(&mut self, id: NodeId) -> Result<(), Refusal> {
         let member = self.get(id).ok_or(Refusal::NoSuchMember(id))?;
-        let others = self.members.values().filter(|other| other.id != id);
-        if member.role.may_vote() && !others.into_iter().any(|other| other.role.may_vote()) {
+        if member.role.may_vote()
+            && !self.iter().any(|other| other.id != id && other.role.may_vote())
+        {
             return Err(Refusal::LastVoter(member.name.clone()));
         }
-        self.members.remove(&id);
-        self.expelled.insert(id);
+        if let Some(gone) = self.members.remove(&id) {
+            self.by_name.remove(&gone.name);
+        }
+        Arc::make_mut(&mut self.expelled).insert(id);
         Ok(())
     }
 

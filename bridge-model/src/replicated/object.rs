@@ -69,14 +69,16 @@ fn vid(text: &str) -> Option<VlanId> {
     is_plain.then_some(text)?.parse().ok().and_then(|raw| VlanId::new(raw).ok())
 }
 
-/// The VLAN link whose identity reads `id`: `gw/10`, `gw/10.20`.
-fn link_key(id: &str) -> Option<LinkKey> {
-    let (gateway, vids) = id.split_once('/')?;
-    let (outer, inner) = match vids.split_once('.') {
-        Some((outer, inner)) => (outer, Some(vid(inner)?)),
-        None => (vids, None),
-    };
-    Some(LinkKey { gateway_bridge: gateway.parse().ok()?, vid: vid(outer)?, inner_vid: inner })
+impl LinkKey {
+    /// The VLAN link whose identity reads `id`: `gw/10`, `gw/10.20`.
+    pub(crate) fn from_id(id: &str) -> Option<Self> {
+        let (gateway, vids) = id.split_once('/')?;
+        let (outer, inner) = match vids.split_once('.') {
+            Some((outer, inner)) => (outer, Some(vid(inner)?)),
+            None => (vids, None),
+        };
+        Some(Self { gateway_bridge: gateway.parse().ok()?, vid: vid(outer)?, inner_vid: inner })
+    }
 }
 
 /// The static MAC whose identity reads `id`: `web/52:54:00:00:00:01`, behind which may be `/10`.
@@ -123,7 +125,9 @@ impl Topology {
             Kind::GatewayBridge => self.gateway_bridges.get(id).cloned().map(Object::GatewayBridge),
             Kind::Lag => self.lags.get(id).cloned().map(Object::Lag),
             Kind::Trunk => self.trunks.get(id).cloned().map(Object::Trunk),
-            Kind::VlanLink => self.vlan_links.get(&link_key(id)?).cloned().map(Object::VlanLink),
+            Kind::VlanLink => {
+                self.vlan_links.get(&LinkKey::from_id(id)?).cloned().map(Object::VlanLink)
+            }
             Kind::AccessPort => self.access_ports.get(id).cloned().map(Object::AccessPort),
             Kind::StaticMac => {
                 self.static_macs.get(&static_key(id)?).cloned().map(Object::StaticMac)
@@ -204,7 +208,7 @@ impl Topology {
             Kind::GatewayBridge => self.gateway_bridges.remove(id).map(Object::GatewayBridge),
             Kind::Lag => self.lags.remove(id).map(Object::Lag),
             Kind::Trunk => self.trunks.remove(id).map(Object::Trunk),
-            Kind::VlanLink => self.vlan_links.remove(&link_key(id)?).map(Object::VlanLink),
+            Kind::VlanLink => self.vlan_links.remove(&LinkKey::from_id(id)?).map(Object::VlanLink),
             Kind::AccessPort => self.access_ports.remove(id).map(Object::AccessPort),
             Kind::StaticMac => self.static_macs.remove(&static_key(id)?).map(Object::StaticMac),
             Kind::TunnelZone => self.tunnel_zones.remove(id).map(Object::TunnelZone),

@@ -2,6 +2,7 @@
 
 use std::fmt::Write as _;
 
+use super::keys::Field;
 use crate::topology::{Kind, Topology, Value};
 
 /// The site file of a topology: what [`super::parse`] reads as the same topology. Objects stand in a
@@ -10,8 +11,7 @@ pub fn to_yaml(topology: &Topology) -> String {
     let mut yaml = String::new();
     let mut last = None;
     for (object, fields) in topology.described() {
-        let set = fields.into_iter().filter(|field| !field.is_default);
-        let mapping = Value::Map(set.map(|field| (field.key, field.value)).collect());
+        let mapping = mapping(fields);
         let collection = object.kind.collection();
         _ = if object.kind == Kind::Failover {
             writeln!(yaml, "{collection}: {mapping}")
@@ -27,7 +27,13 @@ pub fn to_yaml(topology: &Topology) -> String {
     yaml
 }
 
-/// The same for a person to change: one key to a line, and those at their default as comments.
+/// An object as [`to_yaml`] writes it.
+pub(crate) fn mapping(fields: Vec<Field>) -> Value {
+    let set = fields.into_iter().filter(|field| !field.is_default);
+    Value::Map(set.map(|field| (field.key, field.value)).collect())
+}
+
+/// The site file for a person to change: one key to a line, and those at their default as comments.
 pub fn to_editable(topology: &Topology) -> String {
     let mut yaml = String::new();
     let mut last = None;

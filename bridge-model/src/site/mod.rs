@@ -25,6 +25,7 @@ pub(crate) mod values;
 
 use std::collections::{BTreeMap, BTreeSet};
 
+pub(crate) use emit::mapping;
 pub use emit::{to_editable, to_yaml};
 pub use error::{OtherPlace, SiteError, SiteErrors};
 pub use keys::KeyInfo;

@@ -33,7 +33,7 @@ mod wire;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::topology::Topology;
+use bridge_model::topology::{ObjectRef, Topology};
 use bridge_model::types::{Name, Revision};
 use proto::failure::Failure;
 use proto::v1;
@@ -99,6 +99,11 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
 
     /// What is wrong with objects of the site on this host, and with the host, worst first.
     fn conditions(&self) -> Vec<v1::Condition>;
+
+    /// At least the conditions of these objects, with none of them folded into a count.
+    fn conditions_of(&self, _objects: &[ObjectRef]) -> Vec<v1::Condition> {
+        self.conditions()
+    }
 
     /// The effective MTU of each bridge that uses tunnels here.
     fn effective_mtu(&self, bridge: &Name) -> Option<u32>;

@@ -14,7 +14,7 @@ use bridge_model::preflight::capacity;
 use bridge_model::replicated::{
     Action, Author, Change, Edit, Guards, LogVersion, Replicated, WallTime,
 };
-use bridge_model::topology::{Kind, LinkKey, RedundancyMode};
+use bridge_model::topology::{Kind, RedundancyMode, VlanSet};
 use bridge_model::types::{Name, Revision};
 use cluster::api::MemberRefusal;
 use cluster::host::{Cluster, Heard, HeartbeatKey, Report, SILENCE, stranded};
@@ -103,17 +103,18 @@ fn forwarded(shared: &Shared) -> u32 {
     let trunks = site.ports.iter().filter(|port| port.kind == Kind::Trunk);
     let leased: BTreeSet<&Name> =
         trunks.filter(|trunk| shared.has_lease(trunk)).map(|trunk| &trunk.bridge).collect();
-    let is_forwarded = |link: &&LinkKey| {
-        if let Some(leases) = &site.view.leases {
-            let open = leases.open.get(&link.gateway_bridge);
-            return leased.contains(&link.gateway_bridge)
-                && open.is_some_and(|vids| vids.contains(link.vid));
+    let index = site.topology.index();
+    let count: usize = if let Some(leases) = &site.view.leases {
+        let open = leases.open.iter().filter(|(gateway, _)| leased.contains(gateway));
+        open.map(|(gateway, vids)| index.link_count(gateway, vids)).sum()
+    } else {
+        let mut forwarding: BTreeMap<&Name, VlanSet> = BTreeMap::new();
+        for trunk in site.ports.iter().filter(|port| port.kind == Kind::Trunk) {
+            forwarding.entry(&trunk.bridge).or_default().add(&trunk.forwarding);
         }
-        let mut ports = site.ports.iter().filter(|port| port.bridge == link.gateway_bridge);
-        ports.any(|port| port.forwarding.contains(link.vid))
+        forwarding.iter().map(|(gateway, vids)| index.link_count(gateway, vids)).sum()
     };
-    let links = site.topology.vlan_links.keys().filter(is_forwarded);
-    u32::try_from(links.count()).unwrap_or(u32::MAX)
+    u32::try_from(count).unwrap_or(u32::MAX)
 }
 
 /// How many VLAN links lead to aggregations that this host shares with others and still takes frames from.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::preflight::truncation::{Baseline, Tolerance};
-use bridge_model::topology::Topology;
+use bridge_model::topology::{ObjectRef, Topology};
 use bridge_model::types::{Name, Revision};
 use cluster::api::LocalHost;
 use parking_lot::Mutex;
@@ -18,11 +18,21 @@ use crate::control::ControlHandle;
 use crate::control::errors;
 use crate::drivers::site_store::SiteStore;
 use crate::state::Shared;
+use crate::state::conditions::Condition;
 use crate::state::peers;
 use crate::status;
 
 /// A site and how it was written.
-type Written = (Topology, String);
+#[derive(Debug)]
+struct Written {
+    site: Topology,
+    text: String,
+    /// How many other sites may be installed before it is forgotten: each comparison may walk the site.
+    misses_left: u8,
+}
+
+/// How many states may be under way when a text is offered.
+const MISSES: u8 = 16;
 
 /// This host, for the API.
 #[derive(Debug)]
@@ -42,13 +52,27 @@ impl Local {
 
     /// How `site` was written, if it came as a text lately.
     pub fn text_of(&self, site: &Topology) -> Option<String> {
-        let offered = self.offered.lock();
-        offered.as_ref().filter(|(written, _)| written == site).map(|(_, text)| text.clone())
+        let mut offered = self.offered.lock();
+        let written = offered.as_mut()?;
+        if written.site == *site {
+            written.misses_left = 0;
+            return Some(written.text.clone());
+        }
+        match written.misses_left.checked_sub(1) {
+            Some(left) => written.misses_left = left,
+            None => *offered = None,
+        }
+        None
     }
 
     /// The site file.
     pub fn files(&self) -> &SiteStore {
         &self.files
+    }
+
+    fn on_the_wire(&self, conditions: &[Condition]) -> Vec<v1::Condition> {
+        let (now, observed) = (self.shared.now(), self.shared.observed.lock());
+        conditions.iter().map(|c| condition(c, &observed.since, now)).collect()
     }
 }
 
@@ -77,7 +101,7 @@ impl LocalHost for Local {
         if *running == *site {
             self.control.same_site(running, text.clone());
         }
-        *self.offered.lock() = Some((site.clone(), text));
+        *self.offered.lock() = Some(Written { site: site.clone(), text, misses_left: MISSES });
     }
 
     async fn programmed(&self, revision: Revision, limit: Duration) -> bool {
@@ -126,10 +150,11 @@ impl LocalHost for Local {
     }
 
     fn conditions(&self) -> Vec<v1::Condition> {
-        let now = self.shared.now();
-        let conditions = status::unfolded_conditions(&self.shared, now);
-        let observed = self.shared.observed.lock();
-        conditions.iter().map(|c| condition(c, &observed.since, now)).collect()
+        self.on_the_wire(&status::conditions(&self.shared, self.shared.now()))
+    }
+
+    fn conditions_of(&self, objects: &[ObjectRef]) -> Vec<v1::Condition> {
+        self.on_the_wire(&status::conditions_of(&self.shared, self.shared.now(), objects))
     }
 
     fn effective_mtu(&self, bridge: &Name) -> Option<u32> {

@@ -1,23 +1,36 @@
-//! The warnings of `sluice check` about the running site, computed once for each site.
+//! The findings of `sluice check` about the running site, kept up to date from one site to the next.
 
-use std::sync::{Arc, Weak};
+use std::sync::Arc;
 
-use bridge_model::preflight::lint::{self, Warning};
+use bridge_model::preflight::lint::Lint;
 use bridge_model::topology::Topology;
 use parking_lot::Mutex;
 
-/// The warnings of the site that was asked about last: conditions are derived every second, and
-/// sites change rarely.
+/// See the module.
 #[derive(Debug, Default)]
-pub struct LintCache(Mutex<(Weak<Topology>, Arc<[Warning]>)>);
+pub struct LintCache {
+    running: Mutex<(Arc<Topology>, Arc<Lint>)>,
+    /// Of the site that was proposed last, which usually runs next.
+    proposed: Mutex<Option<Arc<Lint>>>,
+}
 
 impl LintCache {
-    /// The warnings of `site`.
-    pub fn of(&self, site: &Arc<Topology>) -> Arc<[Warning]> {
-        let mut cached = self.0.lock();
-        if cached.0.as_ptr() != Arc::as_ptr(site) {
-            *cached = (Arc::downgrade(site), lint::warnings(site).into());
+    /// The findings of the running site.
+    pub fn of(&self, site: &Arc<Topology>) -> Arc<Lint> {
+        let mut running = self.running.lock();
+        if !Arc::ptr_eq(&running.0, site) {
+            let proposed = self.proposed.lock().take().filter(|lint| *lint.site() == **site);
+            let lint = proposed.as_ref().unwrap_or(&running.1).follow(site);
+            *running = (Arc::clone(site), Arc::new(lint));
         }
-        Arc::clone(&cached.1)
+        Arc::clone(&running.1)
+    }
+
+    /// The findings of the running site, and those of a site that is proposed in its place.
+    pub fn of_change(&self, running: &Arc<Topology>, site: &Topology) -> (Arc<Lint>, Arc<Lint>) {
+        let before = self.of(running);
+        let after = Arc::new(before.follow(site));
+        *self.proposed.lock() = Some(Arc::clone(&after));
+        (before, after)
     }
 }

@@ -186,6 +186,15 @@ impl<'a> Blame<'a> {
     }
 
     fn tunnels(&mut self) {
+        let of_peers = [
+            Reason::TunnelNoRoute,
+            Reason::TunnelDown,
+            Reason::DropsCapacity,
+            Reason::NeighborUnresolved,
+        ];
+        if !self.present.iter().any(|(reason, _)| of_peers.contains(reason)) {
+            return;
+        }
         let site = self.facts.site;
         for peer in &site.tables.underlay.peers {
             let object = self.peer_object(peer);

@@ -15,13 +15,12 @@ use std::time::Duration;
 
 use bridge_model::catalog::reason::{DropReason, Severity};
 use bridge_model::compile::Note;
-use bridge_model::topology::Kind;
+use bridge_model::topology::{Kind, ObjectRef};
 use bridge_model::types::Name;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use wire;
 
 use self::causes::Facts;
-use self::site::Detail;
 pub use self::summary::{summary, wire_severity};
 use crate::state::conditions::{Condition, Reason, sort};
 use crate::state::interface::{Absence, Interface, Presence};
@@ -41,19 +40,43 @@ pub(crate) const HOST: &str = "host";
 
 /// The conditions of this host, worst first. Many warnings about the site are folded into a count.
 pub fn conditions(shared: &Shared, now: Duration) -> Vec<Condition> {
-    collect(shared, now, Detail::Folded)
-}
-
-/// The same with every warning, for the status of single objects.
-pub fn unfolded_conditions(shared: &Shared, now: Duration) -> Vec<Condition> {
-    collect(shared, now, Detail::Full)
-}
-
-fn collect(shared: &Shared, now: Duration, detail: Detail) -> Vec<Condition> {
     let site = shared.site();
+    let mut list = collect(shared, &site, now, Scope::Host);
+    site::folded(&shared.lint.of(&site.topology).warnings, &mut list);
+    sort(&mut list);
+    list
+}
+
+/// The conditions of some objects of the site, worst first, with every warning about them.
+pub fn conditions_of(shared: &Shared, now: Duration, objects: &[ObjectRef]) -> Vec<Condition> {
+    let site = shared.site();
+    let is_attachment = |object: &ObjectRef| {
+        matches!(object.kind, Kind::Bridge | Kind::VlanLink | Kind::AccessPort | Kind::StaticMac)
+    };
+    let names: BTreeSet<String> = objects.iter().map(ToString::to_string).collect();
+    // A tunnel may be the cause.
+    let is_idle_mac = |note: &Note| matches!(note, Note::StaticNotInForce { entry, .. } if names.contains(&entry.to_string()));
+    let is_narrow = objects.iter().all(is_attachment) && !site.notes.iter().any(is_idle_mac);
+    let mut list =
+        collect(shared, &site, now, if is_narrow { Scope::Attachments } else { Scope::Host });
+    list.retain(|condition| names.contains(&condition.object));
+    site::about(&shared.lint.of(&site.topology).warnings, objects, &mut list);
+    sort(&mut list);
+    list
+}
+
+/// Whose conditions are wanted.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Scope {
+    Host,
+    /// Bridges and what is in them. The answer to each change asks for these, so the walks over all peers
+    /// and all bridges are left out.
+    Attachments,
+}
+
+fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec<Condition> {
     let observed = shared.observed.lock();
     let mut list = Vec::new();
-    workers(shared, &site, now, &mut list);
     file(shared, &observed, &mut list);
     // A member that neither the cluster nor a tunnel reaches is one matter and not three, and no error of this host.
     let silent = observed.cluster.silent.iter();
@@ -61,24 +84,28 @@ fn collect(shared: &Shared, now: Duration, detail: Detail) -> Vec<Condition> {
         silent.filter(|name| site.view.peers_down.contains(*name)).collect();
     cluster::conditions(&observed, &dead, &mut list);
     interfaces(shared, &observed, &mut list);
-    nics::conditions(shared, &site, &observed, &mut list);
-    ports(shared, &site, &observed, &mut list);
-    notes(&site, &mut list);
-    overlay::conditions(shared, (&site, &dead), now, &mut list);
-    groups::conditions(&site, &observed, now, &mut list);
-    lags::conditions(shared, &site, &mut list);
+    nics::conditions(shared, site, &observed, &mut list);
+    ports(shared, site, &observed, &mut list);
+    notes(site, &mut list);
+    overlay::links(shared, site, &mut list);
+    if scope == Scope::Host {
+        workers(shared, site, now, &mut list);
+        overlay::conditions(shared, (site, &dead), now, &mut list);
+    }
+    groups::conditions(site, &observed, now, &mut list);
+    lags::conditions(shared, site, &mut list);
     list.extend(counters_exhausted(&site.slots));
-    drops(&site, &observed, &mut list);
-    bpdus_on_access(&site, &observed, now, &mut list);
+    drops(site, &observed, scope, &mut list);
+    bpdus_on_access(site, &observed, now, &mut list);
     list.extend(observed.blocked.iter().chain(&observed.interface_files).cloned());
     list.extend(observed.trunk_probes.iter().cloned());
     overload(&observed, &mut list);
-    let left_out = lags::all_left_out(shared, &site);
-    causes::fold(&mut list, Facts { site: &site, cluster: &observed.cluster, left_out: &left_out });
+    let left_out = lags::all_left_out(shared, site);
+    causes::fold(&mut list, Facts { site, cluster: &observed.cluster, left_out: &left_out });
     drop(observed);
-    mac_table(shared, &mut list);
-    site::conditions(&shared.lint.of(&site.topology), detail, &mut list);
-    sort(&mut list);
+    if scope == Scope::Host {
+        mac_table(shared, &mut list);
+    }
     list
 }
 
@@ -279,10 +306,14 @@ fn counters_exhausted(slots: &CounterSlots) -> Option<Condition> {
 
 /// Drops that are increasing now and that somebody should look at: one condition for each port and
 /// severity.
-fn drops(site: &SiteView, observed: &Observed, list: &mut Vec<Condition>) {
+fn drops(site: &SiteView, observed: &Observed, scope: Scope, list: &mut Vec<Condition>) {
     let mut worst: BTreeMap<(Reason, String), (DropReason, f64)> = BTreeMap::new();
     for (index, owner) in site.slots.owners().iter().enumerate() {
         let Some(slot) = PortSlot::from_index(index) else { continue };
+        let is_peer = matches!(owner, Owner::Port(name) if name.as_str().starts_with('@'));
+        if scope == Scope::Attachments && (is_peer || !matches!(owner, Owner::Port(_))) {
+            continue;
+        }
         for reason in DropReason::ALL.iter().copied() {
             let condition = match reason.severity() {
                 Severity::Bug => Reason::DropsBug,

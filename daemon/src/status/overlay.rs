@@ -18,7 +18,7 @@ use crate::state::{Shared, SiteView};
 /// A neighbour that is asked for the first time has this long to answer before it is reported.
 const FIRST_ANSWER: Duration = Duration::from_secs(3);
 
-/// Every condition of the overlay, but that `dead` hosts do not answer.
+/// The conditions of peers and of the ways to them, but that `dead` hosts do not answer.
 pub(super) fn conditions(
     shared: &Shared,
     (site, dead): (&SiteView, &BTreeSet<&Name>),
@@ -26,7 +26,6 @@ pub(super) fn conditions(
     list: &mut Vec<Condition>,
 ) {
     let seen = shared.protocols.get();
-    links(shared, site, list);
     down((site, dead), &seen, list);
     unresolved((site, dead), &seen, now, list);
     conflicts(&seen, list);
@@ -45,7 +44,7 @@ pub(super) fn next_hop_object(site: &SiteView, path: &PathTable) -> Option<Strin
 }
 
 /// Underlay links without carrier.
-fn links(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>) {
+pub(super) fn links(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>) {
     let interfaces = shared.interfaces.all();
     for (at, link) in (0_u16..).zip(&site.tables.underlay.links) {
         let Some(interface) = interfaces.get(link.interface) else { continue };

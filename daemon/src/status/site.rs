@@ -2,36 +2,35 @@
 
 use std::collections::HashSet;
 
-use bridge_model::preflight::lint::{self, Line, Warning};
+use bridge_model::preflight::lint::{Findings, Line};
+use bridge_model::topology::ObjectRef;
 
 use crate::state::conditions::{Condition, Reason};
 
-/// How many of the site's warnings become conditions.
-#[derive(Clone, Copy, Debug)]
-pub(super) enum Detail {
-    /// A few of each problem, and a count of the rest.
-    Folded,
-    /// Each one.
-    Full,
+/// Adds a few warnings of each problem and a count of the rest, as far as `list` does not report them.
+pub(super) fn folded(warnings: &Findings, list: &mut Vec<Condition>) {
+    let lines = warnings.fold(warnings, reported(list));
+    list.extend(lines.into_iter().map(condition));
 }
 
-/// Adds the warnings that `list` does not report yet.
-pub(super) fn conditions(warnings: &[Warning], detail: Detail, list: &mut Vec<Condition>) {
-    let reported: HashSet<&str> = list
-        .iter()
-        .filter(|found| matches!(found.reason, Reason::BridgeSplit | Reason::UnderlayMissing))
-        .map(|found| found.object.as_str())
-        .collect();
-    let fresh = warnings.iter().filter(|warning| {
+/// Adds every warning about `objects` that `list` does not report.
+pub(super) fn about(warnings: &Findings, objects: &[ObjectRef], list: &mut Vec<Condition>) {
+    let reported = reported(list);
+    let fresh = objects.iter().flat_map(|object| warnings.about(object)).filter(|warning| {
         !(warning.problem.is_also_compiler_note()
             && reported.contains(warning.object.to_string().as_str()))
     });
-    let lines = match detail {
-        Detail::Folded => lint::fold(fresh),
-        Detail::Full => fresh.map(Line::from).collect(),
-    };
-    list.extend(lines.into_iter().map(|Line { object, message, remedy }| Condition {
-        remedy: Some(remedy),
-        ..Condition::new(Reason::ConfigWarning, object, message)
-    }));
+    let mut found = fresh.map(Line::from).map(condition).collect();
+    list.append(&mut found);
+}
+
+fn reported(list: &[Condition]) -> HashSet<&str> {
+    list.iter()
+        .filter(|found| matches!(found.reason, Reason::BridgeSplit | Reason::UnderlayMissing))
+        .map(|found| found.object.as_str())
+        .collect()
+}
+
+fn condition(Line { object, message, remedy }: Line) -> Condition {
+    Condition { remedy: Some(remedy), ..Condition::new(Reason::ConfigWarning, object, message) }
 }

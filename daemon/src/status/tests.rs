@@ -176,7 +176,9 @@ fn thousands_of_warnings_are_folded_in_status_and_kept_for_each_object() {
     assert_eq!(folded.len(), 6);
     assert!(folded.iter().any(|condition| condition.message.starts_with("1995 more ")));
     assert!(folded.iter().all(|c| c.reason.severity() == crate::state::conditions::Severity::Info));
-    assert_eq!(unfolded_conditions(&shared, Duration::ZERO).len(), 2000);
+    let objects: Vec<_> = shared.site().topology.objects().collect();
+    assert_eq!(conditions_of(&shared, Duration::ZERO, &objects).len(), 2000);
+    assert_eq!(conditions_of(&shared, Duration::ZERO, &objects[1990..]).len(), 11);
 }
 
 #[test]

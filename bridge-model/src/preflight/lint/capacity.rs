@@ -6,16 +6,17 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
+use std::sync::Arc;
 
-use super::overlay::Zones;
-use super::{Carried, Problem, Warning};
+use super::span::{Span, carriers};
+use super::{Problem, Warning};
 use crate::compile::Numbering;
-use crate::topology::{Bridge, GatewayBridge, Kind, LinkKey, Topology, VlanSet};
-use crate::types::{MemberId, Name};
+use crate::topology::{Index, Kind, Topology, VlanSet};
+use crate::types::{MemberId, Name, SharedMap};
 
 /// A node file has at most this many interfaces, so further access ports of a host wait and take no
 /// room. For the same reason no host can reach the limits on ports and LAGs.
-const ACCESS_PORTS_MAX: usize = 32;
+pub(super) const ACCESS_PORTS_MAX: usize = 32;
 /// A peer's number has 15 bits in the data plane.
 const PEERS_MAX: usize = 0x7fff;
 
@@ -91,171 +92,126 @@ impl fmt::Display for Excess {
     }
 }
 
-/// Adds a warning for each limit that a host exceeds.
-pub(super) fn check(site: &Topology, carried: &Carried<'_>, found: &mut Vec<Warning>) {
-    let mut add = |host: &Name, limit: Limit, count: usize| {
-        if count > limit.max() {
-            found.push(Warning::new(Kind::Host, host, Problem::OverLimit(Excess { limit, count })));
-        }
-    };
-    let zones = Zones::new(site);
-    let mut loads: BTreeMap<&Name, Load> = BTreeMap::new();
-    for (name, usage) in usage_of_bridges(site) {
-        let Some(bridge) = site.bridges.get(name) else { continue };
-        for (host, on_host) in usage.on_hosts(site, carried, &zones, bridge) {
-            let load = loads.entry(host).or_default();
-            match (bridge.transparent, on_host.has_link) {
-                (true, _) => load.transparent += 1,
-                (false, true) => load.linked += 1,
-                (false, false) => load.with_ports_only += 1,
-            }
-            add(host, Limit::BridgeMembers(name.clone()), on_host.members);
-        }
-    }
-    for (gateway, hosts) in &carried.by_host {
-        if site.gateway_bridges.get(*gateway).is_some_and(GatewayBridge::transits) {
-            for (host, trunks) in hosts {
-                let mut vids = VlanSet::default();
-                for more in trunks {
-                    vids.add(more);
-                }
-                loads.entry(host).or_default().transit += vids.len();
-            }
-        }
-    }
-    for (host, load) in loads {
-        add(host, Limit::TransparentBridges, load.transparent);
-        let with_ports_only = load.with_ports_only.min(ACCESS_PORTS_MAX);
-        add(host, Limit::Bridges, load.linked + load.transit + with_ports_only);
-    }
-    let endpoints = count(site.tunnels.values().map(|tunnel| &tunnel.zone));
-    for (host, peers) in zones.peers_among(&site.hosts.keys().collect()) {
-        add(host, Limit::Peers, peers + in_zones(&endpoints, zones.of(host)));
-    }
+fn exceeded(limit: Limit, count: usize) -> Option<Problem> {
+    (count > limit.max()).then_some(Problem::OverLimit(Excess { limit, count }))
 }
 
-/// The hosts that have room for their transparent bridges before and after a change, but not for both
-/// at once.
-pub fn warnings_of_change(before: &Topology, after: &Topology) -> Vec<Warning> {
-    let limit = Limit::TransparentBridgesDuringChange;
-    let before = transparent_bridges(before);
-    let crowded = transparent_bridges(after).into_iter().filter_map(|(host, new)| {
-        let old = before.get(host)?;
-        let count = old.union(&new).count();
-        let is_crowded = count > limit.max() && old.len().max(new.len()) <= limit.max();
-        let problem = Problem::OverLimit(Excess { limit: limit.clone(), count });
-        is_crowded.then(|| Warning::new(Kind::Host, host, problem))
+/// A warning for each host on which a bridge has too many members.
+pub(super) fn of_members(bridge: &Name, span: &Span<'_>) -> Vec<Warning> {
+    let overfull = span.hosts.iter().filter_map(|(host, on_host)| {
+        let problem = exceeded(Limit::BridgeMembers(bridge.clone()), on_host.members)?;
+        Some(Warning::new(Kind::Host, host, problem))
     });
-    crowded.collect()
+    overfull.collect()
 }
 
-/// By host. Only access ports lead into a transparent bridge.
-fn transparent_bridges(site: &Topology) -> BTreeMap<&Name, BTreeSet<&Name>> {
-    let mut on_hosts: BTreeMap<&Name, BTreeSet<&Name>> = BTreeMap::new();
-    for port in site.access_ports.values() {
-        if let Some(binding) = &port.binding
-            && site.bridges.get(&port.bridge).is_some_and(|bridge| bridge.transparent)
-        {
-            on_hosts.entry(&binding.host).or_default().insert(&port.bridge);
-        }
-    }
-    on_hosts
+/// The problem of a host whose zones have too many other hosts and foreign endpoints.
+pub(super) fn of_peers(site: &Topology, index: &Index, host: &Name) -> Option<Problem> {
+    let others = |zone: &Name| site.tunnel_zones[zone].hosts.len() - 1 + index.tunnel_count(zone);
+    exceeded(Limit::Peers, index.zones_of_host(host).map(others).sum())
 }
 
-/// The learning domains of one host.
-#[derive(Default)]
+/// The learning domains of all hosts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(super) struct Loads {
+    /// Of the hosts that have a bridge.
+    by_host: SharedMap<Name, Load>,
+    /// What each bridge adds to them.
+    by_bridge: SharedMap<Name, Arc<BTreeSet<(Name, Class)>>>,
+    /// Transit VLANs by host.
+    transit: Arc<BTreeMap<Name, usize>>,
+}
+
+/// The bridges of one host.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Load {
-    transparent: usize,
+    transparent: BTreeSet<Name>,
     linked: usize,
     with_ports_only: usize,
-    transit: usize,
 }
 
-/// What leads into one bridge.
-#[derive(Default)]
-struct Usage<'a> {
-    /// Access ports by host.
-    ports: BTreeMap<&'a Name, usize>,
-    links: Vec<&'a LinkKey>,
-    /// Foreign endpoints by zone.
-    endpoints: BTreeMap<&'a Name, usize>,
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Class {
+    Transparent,
+    Linked,
+    WithPortsOnly,
 }
 
-/// One bridge on one host.
-#[derive(Default)]
-struct OnHost {
-    has_link: bool,
-    members: usize,
-}
-
-fn usage_of_bridges(site: &Topology) -> BTreeMap<&Name, Usage<'_>> {
-    let mut usage: BTreeMap<&Name, Usage<'_>> = BTreeMap::new();
-    for port in site.access_ports.values() {
-        if let Some(binding) = &port.binding {
-            *usage.entry(&port.bridge).or_default().ports.entry(&binding.host).or_default() += 1;
-        }
-    }
-    for (key, link) in &site.vlan_links {
-        usage.entry(&link.bridge).or_default().links.push(key);
-    }
-    for tunnel in site.tunnels.values() {
-        for bridge in &tunnel.bridges {
-            *usage.entry(bridge).or_default().endpoints.entry(&tunnel.zone).or_default() += 1;
-        }
-    }
-    usage
-}
-
-impl<'a> Usage<'a> {
-    fn on_hosts(
-        &self,
-        site: &Topology,
-        carried: &Carried<'a>,
-        zones: &Zones<'a>,
-        bridge: &Bridge,
-    ) -> BTreeMap<&'a Name, OnHost> {
-        let mut hosts: BTreeMap<&Name, OnHost> = BTreeMap::new();
-        for (host, ports) in &self.ports {
-            hosts.entry(host).or_default().members = (*ports).min(ACCESS_PORTS_MAX);
-        }
-        let mut own_links: BTreeMap<&Name, usize> = BTreeMap::new();
-        let mut carried_links = 0;
-        for key in &self.links {
-            let gateway = site.gateway_bridges.get(&key.gateway_bridge);
-            let is_one_member = gateway.is_some_and(GatewayBridge::has_segments);
-            let mut carriers = carried.hosts(&key.gateway_bridge, key.vid).peekable();
-            carried_links += usize::from(carriers.peek().is_some());
-            for (host, trunks) in carriers {
-                let on_host = hosts.entry(host).or_default();
-                on_host.has_link = true;
-                on_host.members += if is_one_member { 1 } else { trunks };
-                *own_links.entry(host).or_default() += 1;
+impl Loads {
+    /// Returns the hosts whose load changes.
+    pub(super) fn set_bridge(&mut self, bridge: &Name, span: &Span<'_>) -> Vec<Name> {
+        let class = |links| match links {
+            _ if span.bridge.is_some_and(|bridge| bridge.transparent) => Class::Transparent,
+            0 => Class::WithPortsOnly,
+            _ => Class::Linked,
+        };
+        let new = span.hosts.iter().map(|(host, on)| (Name::clone(host), class(on.links)));
+        let new: BTreeSet<_> = new.collect();
+        let old = self.by_bridge.remove(bridge).unwrap_or_default();
+        let mut changed = Vec::new();
+        for entry @ (host, class) in old.symmetric_difference(&new) {
+            if !self.by_host.contains_key(host) {
+                self.by_host.insert(host.clone(), Load::default());
             }
+            let Some(load) = self.by_host.get_mut(host) else { continue };
+            match (class, new.contains(entry)) {
+                (Class::Transparent, true) => _ = load.transparent.insert(bridge.clone()),
+                (Class::Transparent, false) => _ = load.transparent.remove(bridge),
+                (Class::Linked, true) => load.linked += 1,
+                (Class::Linked, false) => load.linked -= 1,
+                (Class::WithPortsOnly, true) => load.with_ports_only += 1,
+                (Class::WithPortsOnly, false) => load.with_ports_only -= 1,
+            }
+            if *load == Load::default() {
+                self.by_host.remove(host);
+            }
+            changed.push(host.clone());
         }
-        if bridge.vni.is_some() {
-            let peers = zones.peers_among(&hosts.keys().copied().collect::<BTreeSet<_>>());
-            for ((host, on_host), peers) in hosts.iter_mut().zip(peers.into_values()) {
-                on_host.members += peers + in_zones(&self.endpoints, zones.of(host));
-                if peers > 0 {
-                    // A VLAN link of another host is a member here too.
-                    on_host.members += carried_links - own_links.get(host).unwrap_or(&0);
+        if !new.is_empty() {
+            self.by_bridge.insert(bridge.clone(), Arc::new(new));
+        }
+        changed
+    }
+
+    /// Returns the hosts that have or had transit VLANs.
+    pub(super) fn count_transit(&mut self, site: &Topology) -> Vec<Name> {
+        let mut transit = BTreeMap::new();
+        for gateway in site.gateway_bridges.values().filter(|gateway| gateway.transits()) {
+            for (host, trunks) in carriers(site, &gateway.name) {
+                let mut vids = VlanSet::default();
+                for trunk in trunks {
+                    vids.add(&site.carried_vids(trunk));
                 }
+                *transit.entry(host.clone()).or_default() += vids.len();
             }
         }
-        hosts
+        let old = std::mem::replace(&mut self.transit, Arc::new(transit));
+        old.keys().chain(self.transit.keys()).cloned().collect()
     }
-}
 
-fn count<'a>(names: impl Iterator<Item = &'a Name>) -> BTreeMap<&'a Name, usize> {
-    let mut counts = BTreeMap::new();
-    for name in names {
-        *counts.entry(name).or_default() += 1;
+    pub(super) fn problems(&self, host: &Name) -> impl Iterator<Item = Problem> {
+        let (transparent, others) = self.by_host.get(host).map_or((0, 0), |load| {
+            (load.transparent.len(), load.linked + load.with_ports_only.min(ACCESS_PORTS_MAX))
+        });
+        let others = others + self.transit.get(host).unwrap_or(&0);
+        exceeded(Limit::TransparentBridges, transparent)
+            .into_iter()
+            .chain(exceeded(Limit::Bridges, others))
     }
-    counts
-}
 
-fn in_zones(by_zone: &BTreeMap<&Name, usize>, zones: &[&Name]) -> usize {
-    zones.iter().filter_map(|zone| by_zone.get(zone)).sum()
+    /// The hosts that have room for their transparent bridges before and after a change, but not for both
+    /// at once.
+    pub(super) fn crowded_since(&self, before: &Self) -> Vec<Warning> {
+        let crowded =
+            before.by_host.diff(&self.by_host).into_iter().filter_map(|(host, old, new)| {
+                let (old, new) = (&old?.transparent, &new?.transparent);
+                let limit = Limit::TransparentBridgesDuringChange;
+                let each_fits = old.len().max(new.len()) <= limit.max();
+                let problem = exceeded(limit, old.union(new).count()).filter(|_| each_fits)?;
+                Some(Warning::new(Kind::Host, host, problem))
+            });
+        crowded.collect()
+    }
 }
 
 #[cfg(test)]

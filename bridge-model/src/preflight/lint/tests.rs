@@ -144,18 +144,19 @@ fn hosts_are_joined_if_each_pair_shares_a_zone() {
 }
 
 /// The warnings of `SOUND` with these unbound ports added.
-fn with_unbound(names: impl Iterator<Item = String>) -> Vec<Warning> {
+fn with_unbound(names: impl Iterator<Item = String>) -> Findings {
     let mut site = parse("test", SOUND).unwrap();
     for name in names {
         let port = AccessPort::new(name.parse().unwrap(), "web".parse().unwrap(), None);
         site.access_ports.insert(port.name.clone(), port);
     }
-    warnings(&site)
+    Lint::of(&site).warnings
 }
 
 #[test]
 fn thousands_of_warnings_fold_into_a_few_lines_and_a_count() {
-    let lines = |count| fold(&with_unbound((0..count).map(|n| format!("u{n}"))));
+    let lines =
+        |count| with_unbound((0..count).map(|n| format!("u{n}"))).fold(&Findings::default(), []);
 
     assert!(lines(SHOWN_PER_PROBLEM + 1).iter().all(|line| line.object.contains('/')));
     let many = lines(20_000);
@@ -169,7 +170,7 @@ fn the_warning_that_a_change_causes_is_not_hidden_by_older_ones() {
     let old = || (0..100).map(|n| format!("a{n}"));
     let (before, after) = (with_unbound(old()), with_unbound(old().chain(["z".to_owned()])));
 
-    let first = notes(&before, &after).remove(0);
+    let first = after.fold(&before, [])[0].to_string();
 
     assert!(first.starts_with("accessPorts/z: it is bound to no interface; "), "{first}");
     assert!(first.contains("sluice set accessPorts/z "), "{first}");

@@ -1,5 +1,7 @@
 //! What is kept up to date from change to change equals what is computed from the whole site.
 
+use bridge_model::preflight::capacity::Meter;
+use bridge_model::preflight::lint::Lint;
 use bridge_model::replicated::{Action, Answer, Edit, Object, Presence};
 use bridge_model::topology::{IndexCache, Topology, VlanSet};
 use bridge_model::types::VlanId;
@@ -82,5 +84,21 @@ proptest! {
     #[test]
     fn refusals_and_the_index_are_those_of_the_whole_site(pool in pool(), changes in changes()) {
         walk(&pool, &changes, check_index);
+    }
+
+    #[test]
+    fn warnings_and_size_are_those_of_the_whole_site(pool in pool(), changes in changes()) {
+        let (mut lint, mut meter) = (Lint::default(), Meter::default());
+        walk(&pool, &changes, |site| {
+            lint = lint.follow(site);
+            assert_eq!(lint, Lint::of(site));
+            for object in site.objects() {
+                let about = lint.warnings.iter().filter(|warning| warning.object == object);
+                assert!(about.eq(lint.warnings.about(&object)), "{object}");
+            }
+            let mut anew = Meter::default();
+            assert_eq!(meter.check(site, site), anew.check(site, site));
+            assert_eq!(meter, anew);
+        });
     }
 }

@@ -90,7 +90,7 @@ pub(super) async fn restore(
     let Collected { site, validate_only } = collected;
     site.check().map_err(|errors| Failure::from(&Refusal::Limits(errors)))?;
     let action = Action::Restore(Box::new(Topology::clone(&site)));
-    check_capacity(&action, &backend.state().topology, &site).await?;
+    check_capacity(&Arc::default(), &action, &backend.state().topology, &site).await?;
     host.check(Arc::clone(&site), true).await?;
     let state = backend.state();
     let note = if *state.topology == *site { None } else { host.site_file_note(None).await };

@@ -7,13 +7,14 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::preflight::capacity::{self, Excess};
+use bridge_model::preflight::capacity::Meter;
 use bridge_model::replicated::{
     Action, Answer, Author, Change, Member, MemberRole, NodeId, Record, Refusal, Replicated,
     RequestId, WallTime,
 };
 use bridge_model::topology::{Difference, ObjectRef, Topology};
 use bridge_model::types::Revision;
+use parking_lot::Mutex;
 use prost::Message as _;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
@@ -107,6 +108,7 @@ pub(super) type Plan = Result<(Arc<Topology>, Vec<Difference>), Refusal>;
 pub(super) struct Changer {
     pub(super) backend: Arc<dyn Backend>,
     pub(super) host: Arc<dyn LocalHost>,
+    pub(super) meter: Arc<Mutex<Meter>>,
 }
 
 impl Changer {
@@ -167,7 +169,7 @@ impl Changer {
         let idle = differences.is_empty();
         let lenient = terms.overwrites || terms.validate_only || idle;
         if !idle {
-            check_capacity(&action, &state.topology, &site).await?;
+            check_capacity(&self.meter, &action, &state.topology, &site).await?;
         }
         let mut notes = self.host.check(Arc::clone(&site), lenient).await?;
         if !idle {
@@ -271,18 +273,21 @@ impl Changer {
 
 /// Whether `action` may take the site from `before` to `after`.
 pub(in crate::api) async fn check_capacity(
+    meter: &Arc<Mutex<Meter>>,
     action: &Action,
     before: &Arc<Topology>,
     after: &Arc<Topology>,
 ) -> Result<(), Failure> {
-    let check: fn(&Topology, &Topology) -> Result<(), Excess> = match action {
-        Action::Change(_) => capacity::check,
+    let check = match action {
+        Action::Change(_) => Meter::check,
         // What was stored once may come back, as long as it can be read.
-        Action::Rollback { .. } | Action::Restore(_) => capacity::check_size,
+        Action::Rollback { .. } | Action::Restore(_) => Meter::check_size,
         _ => return Ok(()),
     };
-    let (before, after) = (Arc::clone(before), Arc::clone(after));
-    in_background(move || check(&before, &after)).await?.map_err(|excess| exceeded(&excess))
+    let (meter, before, after) = (Arc::clone(meter), Arc::clone(before), Arc::clone(after));
+    in_background(move || check(&mut meter.lock(), &before, &after))
+        .await?
+        .map_err(|excess| exceeded(&excess))
 }
 
 impl Outcome {

@@ -62,7 +62,7 @@ impl ConfigService {
     ) -> Self {
         let watches = Arc::new(watch::Quotas::new());
         let door = Door { backend: Arc::clone(&backend), audit };
-        Self { changer: Changer { backend, host }, door, watches, stopping }
+        Self { changer: Changer { backend, host, meter: Arc::default() }, door, watches, stopping }
     }
 
     /// Becomes true when the API stops: the streams of other services end then, too.

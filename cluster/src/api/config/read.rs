@@ -5,11 +5,11 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bridge_model::replicated::{Etag, Forgotten, MemberRole, Record, Replicated, Stamp};
-use bridge_model::topology::{Kind, ObjectRef, Selector};
+use bridge_model::topology::ObjectRef;
 use bridge_model::types::{Name, Revision};
 use prost::Message as _;
 use proto::failure::Failure;
-use proto::field::bad;
+use proto::field::{self, bad};
 use proto::{replicated, resource, v1};
 
 use super::super::page::{key_before, page, token_after};
@@ -44,9 +44,10 @@ impl<'a> Statuses<'a> {
         state: &'a Replicated,
         backend: &dyn Backend,
         host: &'a dyn LocalHost,
+        objects: &[ObjectRef],
     ) -> Self {
         let mut conditions: HashMap<String, Vec<v1::Condition>> = HashMap::new();
-        for condition in host.conditions() {
+        for condition in host.conditions_of(objects) {
             conditions.entry(condition.object.clone()).or_default().push(condition);
         }
         let applied = host.applied();
@@ -71,38 +72,28 @@ impl<'a> Statuses<'a> {
         });
     }
 
-    /// One page of the objects of a kind that `selector` matches, with their status: at most `len`, and as many as fit.
-    pub(super) fn list(
+    /// A page of the first of `names`, with their status: at most `len`, and as many as fit.
+    pub(super) fn page(
         &self,
-        kind: Kind,
-        selector: &Selector,
-        token: &str,
+        names: &[ObjectRef],
         len: usize,
         mut room: Room,
-    ) -> Result<v1::ListResourcesResponse, Failure> {
-        let (state, listing) = (self.state, kind.collection());
-        let last_name = key_before(listing, token)?;
-        let last = last_name.map(|name| resource::object("page_token", name)).transpose()?;
-        let last = last.unwrap_or_else(|| ObjectRef::new(kind, ""));
-        // Stamps are in the order of the objects' names.
-        let stamps = state.stamps.range((Bound::Excluded(last), Bound::Unbounded));
+    ) -> v1::ListResourcesResponse {
+        let state = self.state;
         let mut page =
             v1::ListResourcesResponse { revision: state.revision.0, ..Default::default() };
-        for (name, stamp) in stamps.take_while(|(name, _)| name.kind == kind) {
-            if !selector.selects(&state.topology, name) {
-                continue;
-            }
+        for name in names {
             let Some(object) = state.topology.object(name) else { continue };
             let mut resource = v1::Resource::from(&object);
-            self.complete(&mut resource, Some(*stamp));
+            self.complete(&mut resource, state.stamps.get(name).copied());
             let fits = room.try_spend(resource.encoded_len()) && page.resources.len() < len;
             if let Some(last) = page.resources.last().filter(|_| !fits) {
-                page.next_page_token = token_after(listing, &last.name);
+                page.next_page_token = token_after(name.kind.collection(), &last.name);
                 break;
             }
             page.resources.push(resource);
         }
-        Ok(page)
+        page
     }
 
     fn effective_mtu(&self, name: &str) -> Option<u32> {
@@ -148,6 +139,22 @@ fn progress(state: &Replicated, backend: &dyn Backend, applied: Revision) -> Vec
     hosts
 }
 
+/// The first `count` objects that a listing asks for, in the order of their names.
+pub(super) fn listed(
+    state: &Replicated,
+    request: &v1::ListResourcesRequest,
+    count: usize,
+) -> Result<Vec<ObjectRef>, Failure> {
+    let kind = resource::kind("kind", request.kind)?;
+    let selector = field::selector("label_selector", &request.label_selector)?;
+    let last_name = key_before(kind.collection(), &request.page_token)?;
+    let last = last_name.map(|name| resource::object("page_token", name)).transpose()?;
+    let last = last.unwrap_or_else(|| ObjectRef::new(kind, ""));
+    let is_wanted = |name: &&ObjectRef| selector.selects(&state.topology, name);
+    let names = state.stamps.range((Bound::Excluded(last), Bound::Unbounded)).map(|(name, _)| name);
+    Ok(names.take_while(|name| name.kind == kind).filter(is_wanted).take(count).cloned().collect())
+}
+
 /// The object with its status, if it exists.
 pub(super) fn one(
     state: &Replicated,
@@ -157,7 +164,8 @@ pub(super) fn one(
 ) -> Option<v1::Resource> {
     let mut resource = v1::Resource::from(&state.topology.object(object)?);
     let stamp = state.stamps.get(object).copied();
-    Statuses::new(state, backend, host).complete(&mut resource, stamp);
+    Statuses::new(state, backend, host, std::slice::from_ref(object))
+        .complete(&mut resource, stamp);
     Some(resource)
 }
 

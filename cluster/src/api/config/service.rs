@@ -153,12 +153,12 @@ impl GatewayConfig for ConfigService {
         caller::may_read(request.extensions(), path::LIST_RESOURCES)?;
         let room = Room::of(&request)?;
         let request = request.into_inner();
-        let kind = resource::kind("kind", request.kind)?;
         let len = field::page_len("page_size", request.page_size)?;
-        let selector = field::selector("label_selector", &request.label_selector)?;
         let state = self.backend().state();
-        let statuses = read::Statuses::new(&state, self.backend(), self.host());
-        Ok(Response::new(statuses.list(kind, &selector, &request.page_token, len, room)?))
+        // One more tells whether another page follows.
+        let names = read::listed(&state, &request, len + 1)?;
+        let statuses = read::Statuses::new(&state, self.backend(), self.host(), &names);
+        Ok(Response::new(statuses.page(&names, len, room)))
     }
 
     async fn create_resource(

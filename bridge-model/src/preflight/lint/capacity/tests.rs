@@ -2,9 +2,9 @@ use std::fmt::Write as _;
 
 use super::*;
 use crate::compile::{HostView, InterfaceView, Link, compile};
-use crate::preflight::lint::{warnings, worsened};
+use crate::preflight::lint::{Lint, warnings};
 use crate::site::parse;
-use crate::topology::VlanLink;
+use crate::topology::{LinkKey, ObjectRef, VlanLink};
 use crate::types::{MacAddr, VlanId};
 
 fn name(text: &str) -> Name {
@@ -35,6 +35,9 @@ fn check(site_of: impl Fn(usize) -> Topology, max: usize, message: &str) {
     assert_eq!(excesses(&full), [""; 0]);
     assert!(compiles_on_b(&full, &mut Numbering::default()));
     assert_eq!(excesses(&over), [format!("hosts/b: it cannot run {message}")]);
+    let lint = Lint::of(&full);
+    assert_eq!(lint.follow(&over).warnings.about(&ObjectRef::new(Kind::Host, "b")).len(), 1);
+    assert!(lint.follow(&over).follow(&full) == lint);
     assert!(!compiles_on_b(&over, &mut Numbering::default()));
 }
 
@@ -125,8 +128,8 @@ tunnels: [{name: far, zone: edge, remote: 192.0.2.9}]
 #[test]
 fn a_change_is_refused_only_if_it_takes_a_host_further_over_a_limit() {
     for (before, after, is_refused) in [(7, 8, true), (8, 9, true), (9, 9, false), (9, 8, false)] {
-        let [was, is] = [before, after].map(|count| warnings(&transparent(count)));
-        assert_eq!(worsened(&was, &is).is_some(), is_refused, "{before} to {after}");
+        let [was, is] = [before, after].map(|count| Lint::of(&transparent(count)));
+        assert_eq!(!is.worsened(&was).is_empty(), is_refused, "{before} to {after}");
     }
 }
 
@@ -138,6 +141,6 @@ fn transparent_bridges_that_a_change_removes_still_count_as_they_do_for_the_comp
         assert!(compiles_on_b(&before, &mut numbering));
 
         assert_eq!(compiles_on_b(&after, &mut numbering), fits);
-        assert_eq!(warnings_of_change(&before, &after).is_empty(), fits);
+        assert_eq!(Lint::of(&after).worsened(&Lint::of(&before)).is_empty(), fits);
     }
 }

@@ -1,0 +1,207 @@
+//! The rules, each for one object.
+
+use super::capacity::{self, Loads};
+use super::{Problem, Warning};
+use crate::lacp::Mode;
+use crate::topology::{Index, Kind, LinkKey, MacPolicy, ObjectRef, Topology, TrunkPort, VlanSet};
+use crate::types::Name;
+
+/// A rule and the object that it looks at, in the order in which findings are shown.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Check {
+    /// Of a bridge; its warnings are about hosts.
+    Members(Name),
+    Load(Name),
+    Peers(Name),
+    BridgeUse(Name),
+    Gateway(Name),
+    TrunkBinding(Name),
+    TrunkAllowed(Name),
+    Link(LinkKey),
+    NativeService(Name),
+    PortBinding(Name),
+    PortMacs(Name),
+    TrunkMacs(Name),
+    Split(Name),
+    Underlay(Name),
+    Zone(Name),
+    Tunnel(Name),
+    NativeEgress(Name),
+    LagFallback(Name),
+    Seeds(Name),
+}
+
+impl Check {
+    pub(super) const fn is_hint(&self) -> bool {
+        matches!(self, Self::NativeEgress(_) | Self::LagFallback(_) | Self::Seeds(_))
+    }
+
+    /// The checks of an object that has a name.
+    pub(super) fn all_of(kind: Kind, name: &Name) -> impl Iterator<Item = Self> {
+        let checks: &[fn(Name) -> Self] = match kind {
+            Kind::Host => &[Self::Load, Self::Peers, Self::Underlay],
+            Kind::Bridge => &[Self::BridgeUse, Self::Split, Self::Seeds],
+            Kind::GatewayBridge => &[Self::Gateway],
+            Kind::Lag => &[Self::LagFallback],
+            Kind::Trunk => &[
+                Self::TrunkBinding,
+                Self::TrunkAllowed,
+                Self::NativeService,
+                Self::TrunkMacs,
+                Self::NativeEgress,
+            ],
+            Kind::AccessPort => &[Self::PortBinding, Self::PortMacs],
+            Kind::TunnelZone => &[Self::Zone],
+            Kind::Tunnel => &[Self::Tunnel],
+            Kind::VlanLink | Kind::StaticMac | Kind::Failover => &[],
+        };
+        checks.iter().map(|check| check(name.clone()))
+    }
+
+    fn object(&self) -> ObjectRef {
+        let (kind, name) = match self {
+            Self::Link(key) => return ObjectRef::new(Kind::VlanLink, key),
+            Self::Load(name) | Self::Peers(name) | Self::Underlay(name) => (Kind::Host, name),
+            Self::Members(name) | Self::BridgeUse(name) | Self::Split(name) | Self::Seeds(name) => {
+                (Kind::Bridge, name)
+            }
+            Self::Gateway(name) => (Kind::GatewayBridge, name),
+            Self::LagFallback(name) => (Kind::Lag, name),
+            Self::TrunkBinding(name)
+            | Self::TrunkAllowed(name)
+            | Self::NativeService(name)
+            | Self::TrunkMacs(name)
+            | Self::NativeEgress(name) => (Kind::Trunk, name),
+            Self::PortBinding(name) | Self::PortMacs(name) => (Kind::AccessPort, name),
+            Self::Zone(name) => (Kind::TunnelZone, name),
+            Self::Tunnel(name) => (Kind::Tunnel, name),
+        };
+        ObjectRef::new(kind, name)
+    }
+}
+
+pub(super) struct Rules<'a> {
+    pub(super) site: &'a Topology,
+    pub(super) index: &'a Index,
+    pub(super) loads: &'a Loads,
+}
+
+impl Rules<'_> {
+    /// Finds nothing if the object is gone.
+    pub(super) fn run(&self, check: &Check) -> Vec<Warning> {
+        let warning = |problem| Warning { object: check.object(), problem };
+        match check {
+            Check::Load(host) => self.loads.problems(host).map(warning).collect(),
+            _ => self.problem(check).map(warning).into_iter().collect(),
+        }
+    }
+
+    fn problem(&self, check: &Check) -> Option<Problem> {
+        let Self { site, index, .. } = self;
+        match check {
+            // These follow from the spans of bridges.
+            Check::Members(_) | Check::Split(_) | Check::Load(_) => None,
+            Check::Peers(host) => capacity::of_peers(site, index, host),
+            Check::BridgeUse(name) => match index.attachment_count(&site.bridges.get(name)?.name) {
+                0 => Some(Problem::BridgeUnused),
+                1 => Some(Problem::BridgeDeadEnd),
+                _ => None,
+            },
+            Check::Gateway(name) => {
+                let mut trunks = self.trunks(&site.gateway_bridges.get(name)?.name);
+                trunks.next().is_none().then_some(Problem::NoTrunk)
+            }
+            Check::TrunkBinding(name) => match site.trunks.get(name)? {
+                TrunkPort { attachment: None, .. } => Some(Problem::TrunkUnbound),
+                trunk => site.links_of_trunk(trunk).is_empty().then_some(Problem::LagEmpty),
+            },
+            Check::TrunkAllowed(name) => {
+                let allowed = site.trunks.get(name)?.allowed.as_ref();
+                allowed.is_some_and(VlanSet::is_empty).then_some(Problem::NothingAllowed)
+            }
+            Check::Link(key) => self.link(&site.vlan_links.get(key)?.key),
+            Check::NativeService(name) => self.native_service_vlan(site.trunks.get(name)?),
+            Check::PortBinding(name) => {
+                site.access_ports.get(name)?.binding.is_none().then_some(Problem::PortUnbound)
+            }
+            Check::PortMacs(name) => {
+                let port = site.access_ports.get(name)?;
+                let policy = port.mac_policy.and(site.bridges.get(&port.bridge)?.mac_policy);
+                without_static(policy).filter(|_| !self.has_static(name))
+            }
+            // A static MAC on a trunk follows its VLAN to the other trunks of the gateway bridge.
+            Check::TrunkMacs(name) => {
+                let trunk = site.trunks.get(name)?;
+                let mut all = index.trunks_of_gateway(&trunk.gateway_bridge);
+                without_static(trunk.mac_policy).filter(|_| !all.any(|one| self.has_static(one)))
+            }
+            Check::Underlay(name) => {
+                let is_in_zone = index.zones_of_host(name).next().is_some();
+                (is_in_zone && site.hosts.get(name)?.underlay.is_empty())
+                    .then_some(Problem::NoUnderlay)
+            }
+            Check::Zone(name) => match site.tunnel_zones.get(name)?.hosts.len() {
+                0 => Some(Problem::ZoneEmpty),
+                1 if index.tunnel_count(name) == 0 => Some(Problem::ZoneOfOne),
+                _ => None,
+            },
+            Check::Tunnel(name) => {
+                site.tunnels.get(name)?.bridges.is_empty().then_some(Problem::TunnelUnused)
+            }
+            Check::NativeEgress(name) => {
+                let trunk = site.trunks.get(name)?;
+                match (trunk.native, trunk.native_egress) {
+                    (Some(vid), None) => Some(Problem::NativeLeavesTagged(vid)),
+                    (None, Some(_)) => Some(Problem::EgressWithoutNative),
+                    _ => None,
+                }
+            }
+            Check::LagFallback(name) => {
+                let lacp = site.lags.get(name)?.lacp;
+                (lacp.mode == Mode::Static && lacp.fallback).then_some(Problem::FallbackWithoutLacp)
+            }
+            Check::Seeds(name) => {
+                let hint = unused_seeds(site, name)?;
+                site.statics_of(name).any(|entry| !entry.seed.is_empty()).then_some(hint.problem)
+            }
+        }
+    }
+
+    fn trunks(&self, gateway: &Name) -> impl Iterator<Item = &TrunkPort> {
+        self.index.trunks_of_gateway(gateway).map(|name| &self.site.trunks[name])
+    }
+
+    fn has_static(&self, port: &Name) -> bool {
+        self.index.statics_of_port(port).next().is_some()
+    }
+
+    fn link(&self, key: &LinkKey) -> Option<Problem> {
+        let mut trunks = self.trunks(&key.gateway_bridge).peekable();
+        trunks.peek()?;
+        trunks.all(|trunk| !trunk.allows(key.vid)).then(|| Problem::VidNotAllowed {
+            gateway_bridge: key.gateway_bridge.clone(),
+            vid: key.vid,
+        })
+    }
+
+    /// A switch removes the tag of its native VLAN, and the next one takes the payload's tag for the VLAN.
+    fn native_service_vlan(&self, trunk: &TrunkPort) -> Option<Problem> {
+        let vid = trunk.native?;
+        let key = LinkKey { gateway_bridge: trunk.gateway_bridge.clone(), vid, inner_vid: None };
+        let bridge = self.site.bridges.get(&self.site.vlan_links.get(&key)?.bridge)?;
+        bridge.dot1q_tunnel.then(|| Problem::NativeServiceVlan { vid, bridge: bridge.name.clone() })
+    }
+}
+
+/// The hint for a bridge whose static MACs have addresses, if it does not answer for them.
+pub fn unused_seeds(site: &Topology, bridge: &Name) -> Option<Warning> {
+    let is_off = !site.bridges.get(bridge)?.neighbor_suppression;
+    is_off.then(|| Warning::new(Kind::Bridge, bridge, Problem::SeedsWithoutSuppression))
+}
+
+fn without_static(policy: MacPolicy) -> Option<Problem> {
+    if policy.static_macs_only {
+        return Some(Problem::NoSourceAllowed);
+    }
+    (!policy.learning && !policy.flood_unknown_unicast).then_some(Problem::NoUnicast)
+}
