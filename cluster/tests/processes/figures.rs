@@ -55,6 +55,21 @@ pub(crate) fn note(place: [&str; 3], unit: &str, samples: &[f64], target: Option
     std::io::Write::write_all(&mut file, format!("{line}\n").as_bytes()).unwrap();
 }
 
+/// Prints a ratio of two figures of one run, beside the most that it should be.
+pub(crate) fn print_ratio(what: &str, ratio: f64, target: f64) {
+    let verdict = match ratio {
+        _ if !ratio.is_normal() => "NOT MEASURED",
+        _ if ratio <= target => "met",
+        _ => "MISSED",
+    };
+    println!("{what}: {ratio:.2} (target: at most {target}, {verdict})");
+}
+
+/// The CPU time that all threads of a process have used.
+pub(crate) fn cpu_time(process: nix::unistd::Pid) -> Duration {
+    nix::time::clock_getcpuclockid(process).unwrap().now().unwrap().into()
+}
+
 /// Whether an impression is enough.
 pub(crate) fn is_quick() -> bool {
     std::env::var("SLUICE_BENCH_SIZE").is_ok_and(|size| size != "full")

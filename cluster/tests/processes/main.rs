@@ -18,8 +18,10 @@
 )]
 
 mod damage;
+mod etcd;
 mod fabric;
 mod figures;
+mod growth;
 mod killer;
 mod leader;
 mod ledger;

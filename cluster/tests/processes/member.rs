@@ -44,6 +44,12 @@ pub(crate) fn daemon() -> PathBuf {
     PathBuf::from(path)
 }
 
+/// An address of the loopback that nobody else is likely to use.
+pub(crate) fn loopback_address() -> IpAddr {
+    let [a, b] = rand::random::<[u8; 2]>();
+    IpAddr::V4(Ipv4Addr::new(127, a, b, 1 + rand::random::<u8>() % 250))
+}
+
 /// A member.
 #[derive(Debug)]
 pub(crate) struct Member {
@@ -61,12 +67,10 @@ impl Member {
     pub(crate) fn new(name: &str, program: Program) -> Self {
         let folder = tempfile::tempdir().unwrap();
         let socket = folder.path().join("sluice.sock");
-        let [a, b] = rand::random::<[u8; 2]>();
-        let ip = IpAddr::V4(Ipv4Addr::new(127, a, b, 1 + rand::random::<u8>() % 250));
         let member = Self {
             name: name.to_owned(),
             program,
-            address: SocketAddr::new(ip, PORT),
+            address: SocketAddr::new(loopback_address(), PORT),
             child: None,
             channel: channel(&socket),
             folder,
@@ -85,8 +89,8 @@ impl Member {
         // others, and so would all the others, on the same ones.
         let last = std::thread::available_parallelism().unwrap().get() - 1;
         let text = format!(
-            "name = \"{name}\"\ncores = \"0-{last}\"\nsite = \"{site}\"\nstate = \"{state}\"\n[control]\nsocket = \"{socket}\"\n\
-             [cluster]\nlisten = \"{address}\"\n{node}"
+            "name = \"{name}\"\ncores = \"0-{last}\"\nsite = \"{site}\"\nstate = \"{state}\"\n{node}\n[control]\nsocket = \"{socket}\"\n\
+             [cluster]\nlisten = \"{address}\"\n"
         );
         fs::write(self.path("sluice.toml"), text).unwrap();
     }
@@ -161,9 +165,23 @@ impl Member {
         }
     }
 
+    fn pid(&self) -> Pid {
+        Pid::from_raw(i32::try_from(self.child.as_ref().expect("a process").id()).unwrap())
+    }
+
     pub(crate) fn signal(&self, signal: Signal) {
-        let id = self.child.as_ref().expect("a process").id();
-        kill(Pid::from_raw(i32::try_from(id).unwrap()), signal).unwrap();
+        kill(self.pid(), signal).unwrap();
+    }
+
+    pub(crate) fn cpu_time(&self) -> Duration {
+        crate::figures::cpu_time(self.pid())
+    }
+
+    /// Without the pages of the program and its libraries.
+    pub(crate) fn resident_bytes(&self) -> u64 {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.pid())).unwrap();
+        let kib = status.lines().find_map(|line| line.strip_prefix("RssAnon:")?.strip_suffix("kB"));
+        kib.unwrap().trim().parse::<u64>().unwrap() << 10
     }
 
     /// kill -9.

@@ -1,22 +1,25 @@
 //! P12: from the request until every host runs it. Three daemons with devices that swallow everything.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::cell::Cell;
 use std::time::{Duration, Instant};
 
+use futures_util::future::join_all;
+use nix::unistd::Pid;
+use prost::Message as _;
 use proto::v1;
 
+use crate::etcd::Etcd;
 use crate::fabric::{Trio, repeated};
 use crate::figures::{self, Spread, ms};
 use crate::load::create_link;
 use crate::member::{Member, Program, daemon};
 
 /// Clients that make links one by one, at the same time.
-const CLIENTS: u16 = 16;
+const CLIENTS: usize = 16;
 /// How often a host is asked whether it runs a revision: it answers on the CPUs that are measured.
 const LOOK: Duration = Duration::from_millis(10);
 
-const INTERFACES: &str = "\
+pub(crate) const INTERFACES: &str = "\
 [interfaces.up]
 kind = \"null\"
 [interfaces.eth1]
@@ -70,7 +73,7 @@ fn links(count: u16) -> String {
 }
 
 /// Waits until a host says that its workers run a revision; when it did.
-async fn programmed(member: &Member, revision: u64) -> Instant {
+pub(crate) async fn programmed(member: &Member, revision: u64) -> Instant {
     loop {
         let status = member.state().get_status(v1::GetStatusRequest {}).await.unwrap().into_inner();
         if status.applied_revision >= revision {
@@ -96,7 +99,7 @@ async fn apply(trio: &Trio, document: String) -> (Duration, Duration) {
 }
 
 /// `./scripts/bench cluster`
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+#[tokio::test]
 #[ignore = "a measurement; ./scripts/bench cluster"]
 async fn bench_programmed() {
     println!("{}", figures::machine());
@@ -108,18 +111,22 @@ async fn bench_programmed() {
     println!("{CLIENTS} clients, each with one request under way, through all three in turn");
     println!("| links | how | answered | programmed on all three | links/s | each | load |");
     println!("|---:|---|---:|---:|---:|---|---|");
-    for count in [1, 100, 4094_u16].map(|count| count.min(most)) {
+    let (mut count, mut at_once, mut singly) = (0, Duration::ZERO, Duration::ZERO);
+    for wanted in [1, 100, 4094_u16] {
+        count = wanted.min(most);
         apply(&trio, base(count)).await;
         let (answered, all) = apply(&trio, base(count) + &links(count)).await;
         row(count, "one Apply", Some(answered), all, "");
-        // Links one by one compile the site as many times.
-        if figures::is_quick() && count > 100 {
-            break;
-        }
         apply(&trio, base(count)).await;
-        let (all, each) = one_by_one(&trio, count).await;
-        row(count, "one by one", None, all, &each.to_string());
+        (at_once, singly) = (all, one_by_one(&trio, count).await);
     }
+    if figures::is_quick() {
+        return;
+    }
+    drop(trio);
+    let etcd = into_etcd(count).await;
+    figures::print_ratio("one by one over one Apply", singly.div_duration_f64(at_once), 10.0);
+    println!("one by one over etcd: {:.2}", singly.div_duration_f64(etcd));
 }
 
 fn row(count: u16, how: &str, answered: Option<Duration>, all: Duration, each: &str) {
@@ -135,39 +142,51 @@ fn row(count: u16, how: &str, answered: Option<Duration>, all: Duration, each: &
     );
 }
 
-/// Makes links with many clients; the time until all are programmed, and that of each request.
-async fn one_by_one(trio: &Trio, count: u16) -> (Duration, Spread) {
-    let next = Arc::new(AtomicU16::new(1));
-    let begin = Instant::now();
-    let client = |number: u16| {
-        let config = trio.members[usize::from(number % 3)].config();
-        let next = Arc::clone(&next);
-        tokio::spawn(async move {
-            let (mut took, mut newest) = (Vec::new(), 0);
-            loop {
-                let vid = next.fetch_add(1, Ordering::Relaxed);
-                if vid > count {
-                    return (took, newest);
-                }
-                let begin = Instant::now();
-                let request = create_link(vid, &format!("b{vid}"), format!("{count}-{vid}"));
-                let send = || {
-                    let (mut config, request) = (config.clone(), request.clone());
-                    async move { config.create_resource(request).await }
-                };
-                let done = repeated(send).await;
-                took.push(begin.elapsed());
-                newest = done.revision.max(newest);
-            }
-        })
+/// Has [`CLIENTS`] clients call `write` with a member and a request, for `count` links. Describes the
+/// latencies, and what the clients themselves have cost.
+async fn with_clients(count: u16, write: impl AsyncFn(usize, v1::CreateResourceRequest)) -> String {
+    let (last, run) = (Cell::new(0), rand::random::<u32>());
+    let client = async |number: usize| {
+        let mut took = Vec::new();
+        while last.get() < count {
+            last.set(last.get() + 1);
+            let (vid, begin) = (last.get(), Instant::now());
+            write(number % 3, create_link(vid, &format!("b{vid}"), format!("{run}-{vid}"))).await;
+            took.push(begin.elapsed());
+        }
+        took
     };
-    let clients: Vec<_> = (0..CLIENTS).map(client).collect();
-    let (mut took, mut newest) = (Vec::new(), 0);
-    for client in clients {
-        let (its, revision) = client.await.unwrap();
-        took.extend(its);
-        newest = revision.max(newest);
-    }
-    let all = everywhere(trio, newest).await - begin;
-    (all, Spread::of(took))
+    let (before, begin) = (figures::cpu_time(Pid::this()), Instant::now());
+    let took = join_all((0..CLIENTS).map(client)).await;
+    let busy = (figures::cpu_time(Pid::this()) - before).div_duration_f64(begin.elapsed());
+    format!("{}; clients use {:.0} % of a CPU", Spread::of(took.concat()), busy * 100.0)
+}
+
+/// Makes links with many clients; the time until all are programmed.
+async fn one_by_one(trio: &Trio, count: u16) -> Duration {
+    let (newest, begin) = (Cell::new(0), Instant::now());
+    let each = with_clients(count, async |member, request| {
+        let send =
+            || async { trio.members[member].config().create_resource(request.clone()).await };
+        let revision = repeated(send).await.revision;
+        newest.set(newest.get().max(revision));
+    })
+    .await;
+    let all = everywhere(trio, newest.get()).await - begin;
+    row(count, "one by one", None, all, &each);
+    all
+}
+
+/// Stores the same requests in etcd; the time until the last is answered.
+async fn into_etcd(count: u16) -> Duration {
+    let etcd = Etcd::start().await;
+    let begin = Instant::now();
+    let each = with_clients(count, async |member, request| {
+        let value = request.encode_to_vec();
+        etcd.put(member, request.resource.unwrap().name, value).await.unwrap();
+    })
+    .await;
+    let all = begin.elapsed();
+    row(count, "as keys of etcd", Some(all), all, &each);
+    all
 }
