@@ -4,7 +4,7 @@ use super::{Context, Findings, NotReady, Severity};
 use crate::hotplug::{Difference, admit};
 use crate::instance::Holder;
 use crate::node::{Interface, Kind, NodeFile};
-use crate::plan::{self, Plan, PlannedDevice};
+use crate::plan::{self, Pages, Plan, PlannedDevice};
 use crate::probe::Host;
 
 /// The plan for a daemon that holds the lock. It has room for the interfaces that do not fit yet.
@@ -31,8 +31,13 @@ pub fn at_start(node: &NodeFile, host: &Host) -> Result<Plan, NotReady> {
 pub fn without_added(node: &NodeFile, first_added: usize, host: &Host) -> Option<Plan> {
     let (own, added) = node.interfaces.split_at_checked(first_added)?;
     let plan = at_start(&NodeFile { interfaces: own.to_vec(), ..node.clone() }, host).ok()?;
-    let added = added.iter().map(|one| one.name.clone()).collect();
-    admit(&plan, &node.interfaces, &Difference { added, ..Difference::default() }).ok()?;
+    // Without hugepages a NIC stays absent, and needs no room.
+    let opens = |one: &&Interface| {
+        plan.memory.pages == Pages::Hugepages || !matches!(one.kind, Kind::Pci(_))
+    };
+    let all: Vec<_> = own.iter().chain(added.iter().filter(opens)).cloned().collect();
+    let added = added.iter().filter(opens).map(|one| one.name.clone()).collect();
+    admit(&plan, &all, &Difference { added, ..Difference::default() }).ok()?;
     Some(plan)
 }
 

@@ -143,6 +143,8 @@ fn interfaces_that_a_running_daemon_accepts_do_not_stop_its_next_start() {
             Some(at_start(&with(""), &host).unwrap())
         );
     }
+    let nic = with("[interfaces.b]\nkind = 'pci'\nkernel = 'ens1'\n");
+    assert_eq!(without_added(&nic, 1, &host).unwrap().memory.pages, Pages::Ordinary);
     let jumbo = with("[interfaces.b]\nkind = 'null'\nmtu = 9000\n");
     assert_eq!(without_added(&jumbo, 1, &host), None);
 }
