@@ -21,6 +21,8 @@ pub struct Record {
     pub enabled_service: bool,
     /// The setup started the service.
     pub started_service: bool,
+    /// The service was running before the first setup.
+    pub found_running: bool,
     /// The text of the node file, if the setup wrote it.
     pub node_file: Option<String>,
     /// The folders that the setup made.

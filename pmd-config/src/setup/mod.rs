@@ -150,6 +150,7 @@ fn steps(survey: &Survey, request: &Request<'_>, findings: &mut Findings) -> Opt
         findings.warn("service", text, "systemctl restart sluiced");
     }
     if record != host.setup {
+        record.found_running |= !survey.is_set_up && survey.service.activity == Activity::Running;
         note_folders(host, Path::new(Record::PATH), &mut record);
         steps.insert(0, Step::Record(Box::new(record)));
     }
@@ -217,7 +218,7 @@ fn service(
             format!("sluiced ({holder}) runs outside systemd, so the service is not started");
         findings.warn("service", text, "stop that process, then repeat the setup");
     } else if survey.service.activity != Activity::Running {
-        record.started_service = true;
+        record.started_service = !record.found_running;
         steps.push(Step::Start);
     }
     steps

@@ -314,6 +314,21 @@ fn a_running_service_is_not_interrupted_by_the_setup_and_outlives_the_undo() {
 }
 
 #[test]
+fn a_service_that_a_failed_step_left_stopped_runs_again_after_the_undo() {
+    let mut machine = Machine::with_iommu();
+    machine.fake.write(NODE_FILE, "");
+    machine.is_running = true;
+    let before = machine.state();
+    machine.set_up(&["ens1"]);
+    machine.fails_at = Some(machine.changes + 1);
+    let plan = super::undo(&machine.survey());
+    assert!(machine.apply(&plan).is_err() && !machine.is_running);
+    machine.undo();
+    assert!(machine.is_running);
+    assert_eq!(machine.state(), before);
+}
+
+#[test]
 fn nics_are_not_pulled_from_under_a_daemon_outside_systemd() {
     let mut machine = Machine::with_iommu();
     machine.set_up(&[]);

@@ -35,7 +35,9 @@ pub fn undo(survey: &Survey) -> Plan {
     steps.push(Step::Reload);
     steps.extend(releases);
     steps.extend(record.hugepages.iter().filter_map(|pages| shrink(host, pages, &mut findings)));
-    steps.extend((stops && !record.started_service).then_some(Step::Start));
+    // A setup or an undo that failed half-way may have left the service stopped.
+    let was_left_stopped = record.found_running && survey.service.activity == Activity::Stopped;
+    steps.extend((was_left_stopped || (stops && !record.started_service)).then_some(Step::Start));
     // Last, so that an undo that fails can be repeated.
     steps.push(remove(host, Path::new(Record::PATH)));
     Plan::new(findings, steps)
