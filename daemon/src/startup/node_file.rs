@@ -53,7 +53,12 @@ pub fn probe() -> Host {
 /// # Errors
 /// The node file cannot be used.
 pub fn check_host(path: &Path, format: Format) -> Result<(String, Exit), Ending> {
-    let report = check_for_operator(&read(path)?.merged(), &probe());
+    let configured = read(path)?;
+    let mut report = check_for_operator(&configured.merged(), &probe());
+    if let Some(why) = configured.damage() {
+        let fix = "run this check as root; if the file is damaged, repair it or move it away";
+        report.warn("added interfaces", why, fix);
+    }
     let exit = if report.problems() == 0 { Exit::Ok } else { Exit::Problems };
     Ok((text(&report, format)?, exit))
 }

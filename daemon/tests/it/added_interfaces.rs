@@ -310,6 +310,7 @@ fn a_damaged_file_of_added_interfaces_is_reported_and_kept_until_it_is_repaired(
 
     assert_eq!(bench.client.roster(), "eth1:1500");
     assert!(bench.client.message_of("ADDED_INTERFACES_DAMAGED").unwrap().contains("cut off"));
+    assert!(bench.gateway.run(&["--check-host"]).1.contains("interfaces.toml is cut off"));
     let refused = bench.client.add_interfaces(wanting(&["x kind=null"]));
     assert_refused(refused, ErrorReason::StorageFailed, "interfaces.toml");
     assert_eq!(bench.reload().unwrap(), "");

@@ -46,6 +46,12 @@ impl Report {
         Self { plan: plan.filter(|_| !findings.has_failed()), findings: findings.into_vec() }
     }
 
+    /// Adds a warning about something that only the caller can see.
+    pub fn warn(&mut self, subject: &str, text: &str, fix: &str) {
+        let (subject, text, fix) = (subject.to_owned(), text.to_owned(), Some(fix.to_owned()));
+        self.findings.push(Finding { severity: Severity::Warn, subject, text, fix });
+    }
+
     /// The findings in the order they were made.
     pub fn findings(&self) -> &[Finding] {
         &self.findings

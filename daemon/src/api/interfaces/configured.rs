@@ -53,6 +53,11 @@ impl Configured {
         self.node.definitions.len()
     }
 
+    /// Why the added interfaces could not be read.
+    pub fn damage(&self) -> Option<&str> {
+        self.damage.as_deref()
+    }
+
     fn read_added(&mut self) {
         match self.added_file.read_into(&self.roster) {
             Ok(roster) => (self.roster, self.damage) = (roster, None),
