@@ -13,9 +13,7 @@ use crate::topology::{
     Ageing, Bridge, GatewayBridge, Kind, LinkKey, MacPolicy, ObjectRef, StaticMac, TrunkPort,
     VlanSet,
 };
-use crate::types::{
-    Fid, IndividualMac, InterfaceId, MemberId, Name, PeerId, SegmentId, VlanId, Vni,
-};
+use crate::types::{InterfaceId, Name, PeerId, SegmentId, SharedVec, VlanId, Vni};
 
 /// A place that a domain can send to at present.
 #[derive(Debug)]
@@ -334,9 +332,9 @@ fn fid_table(
 pub(super) fn static_macs(
     local: &Local<'_>,
     numbering: &Numbering,
-) -> (Vec<(Fid, MemberId, IndividualMac)>, Vec<Note>) {
+) -> (super::StaticMacs, Vec<Note>) {
     let here = local.bindings();
-    let mut in_force = Vec::new();
+    let mut in_force = super::StaticMacs::new();
     let mut notes = Vec::new();
     for (key, entry) in &local.topology.static_macs {
         let place = static_place(local, entry);
@@ -344,7 +342,7 @@ pub(super) fn static_macs(
         let domain = bridge_domain(local, &key.bridge);
         let member = place.as_ref().and_then(|place| numbering.member_of(&domain, place));
         if let (Some(fid), Some(member)) = (fid, member) {
-            in_force.push((fid, member, key.mac));
+            in_force.insert((fid, key.mac), member);
         } else if here.contains_key(&entry.port)
             || fid.is_some() && !matches!(place, Some(Place::Access(_)))
         {
@@ -352,7 +350,6 @@ pub(super) fn static_macs(
             notes.push(Note::StaticNotInForce { entry, port });
         }
     }
-    in_force.sort_unstable();
     (in_force, notes)
 }
 
@@ -389,7 +386,7 @@ fn static_place(local: &Local<'_>, entry: &StaticMac) -> Option<Place> {
 const IPV6_MIN_MTU: u16 = 1280;
 
 /// Notes on bridges whose tunnels are too narrow for IPv6.
-pub(super) fn notes(fids: &[FidTable]) -> impl Iterator<Item = Note> {
+pub(super) fn notes(fids: &SharedVec<FidTable>) -> impl Iterator<Item = Note> {
     // A transparent bridge has many domains, which have the same tunnels.
     let mtus: BTreeMap<&Name, u16> =
         fids.iter().filter_map(|fid| Some((fid.owner.as_ref()?, fid.tunnel_mtu?))).collect();

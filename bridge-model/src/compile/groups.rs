@@ -7,14 +7,14 @@ use std::net::IpAddr;
 use super::local::Local;
 use super::{MemberRoute, PathTable, PeerTable, Tables, UnderlayTable};
 use crate::topology::Bridge;
-use crate::types::{MemberId, Name, PeerId, UnderlayId, Vni};
+use crate::types::{MemberId, Name, PeerId, SharedMap, UnderlayId, Vni};
 
 /// The flood groups of one host; empty on a host without.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct FloodGroups {
     /// The group of each bridge, in the form of a peer: `remote` is the group, the one path is the link
     /// that it is joined on, and `port` is that of the link.
-    pub by_vni: BTreeMap<Vni, PeerTable>,
+    pub by_vni: SharedMap<Vni, PeerTable>,
     /// Those groups, each with its link.
     pub joined: BTreeSet<(UnderlayId, IpAddr)>,
     /// The VTEP addresses of all hosts of the site. What they send to a group is not for hosts.
@@ -55,7 +55,11 @@ pub(super) fn add(local: &Local<'_>, tables: &mut Tables) {
         return;
     }
     groups.hosts = local.topology.hosts.values().flat_map(|host| host.vtep.addresses()).collect();
-    for fid in tables.fids.iter_mut().filter(|fid| !fid.is_transit) {
+    for index in 0..tables.fids.len() {
+        let fid = &mut tables.fids[index];
+        if fid.is_transit {
+            continue;
+        }
         let Some(listeners) = fid.owner.as_ref().and_then(|owner| bridges.get(owner)) else {
             continue;
         };

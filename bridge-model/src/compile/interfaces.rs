@@ -12,7 +12,7 @@ use super::{
 };
 use crate::catalog::reason::DropReason;
 use crate::topology::{LinkKey, VlanLink, VlanSet};
-use crate::types::{InterfaceId, Name, PortId, Tpid, VlanId};
+use crate::types::{InterfaceId, Name, PortId, SharedVec, Tpid, VlanId};
 
 /// The tables of all interfaces, by number.
 pub(super) fn build(local: &Local<'_>, numbering: &Numbering) -> Vec<InterfaceTable> {
@@ -39,7 +39,7 @@ pub(super) fn build(local: &Local<'_>, numbering: &Numbering) -> Vec<InterfaceTa
 }
 
 /// The ports of this host, by number.
-pub(super) fn build_ports(local: &Local<'_>, numbering: &Numbering) -> Vec<PortTable> {
+pub(super) fn build_ports(local: &Local<'_>, numbering: &Numbering) -> SharedVec<PortTable> {
     let mut by_name: BTreeMap<&Name, PortTable> = BTreeMap::new();
     for trunk in &local.trunks {
         let port = PortTable {

@@ -22,7 +22,7 @@ mod view;
 mod watched;
 
 use crate::topology::Topology;
-use crate::types::{Fid, IndividualMac, MemberId};
+use crate::types::{Fid, IndividualMac, MemberId, SharedMap};
 
 pub use elected::forwarders;
 pub use error::{CompileError, Hosts, Note};
@@ -42,13 +42,16 @@ pub use transit::{TransitGap, TransitGaps};
 pub use view::{HostView, InterfaceView, Leases, Link, Shut};
 pub use watched::{Hashed, Watch, Watched, probe_source};
 
+/// The member behind which each static MAC is.
+pub type StaticMacs = SharedMap<(Fid, IndividualMac), MemberId>;
+
 /// What a compile yields.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Compiled {
     /// The tables for the data plane.
     pub tables: Tables,
-    /// Static MACs that are in force on this host, ascending.
-    pub static_macs: Vec<(Fid, MemberId, IndividualMac)>,
+    /// Static MACs that are in force on this host.
+    pub static_macs: StaticMacs,
     /// The ports on which loop detection probes.
     pub watched: Vec<Watched>,
     /// What the operator should know.
@@ -74,7 +77,7 @@ pub fn compile(
     let mut tables = Tables {
         interfaces: interfaces::build(&local, &next),
         ports: interfaces::build_ports(&local, &next),
-        fids: plan.build(&local, &next),
+        fids: plan.build(&local, &next).into(),
         lags: lags::build(&local, &next),
         underlay: underlay::build(&local, &next),
         passing: passing::build(&local, &next),

@@ -135,7 +135,7 @@ fn relays(local: &Local<'_>, trunk: &LocalTrunk<'_>, numbering: &Numbering) -> V
             Some(Relay {
                 interface: other.interface,
                 port: numbering.port_id(&other.trunk.name)?,
-                vids: other.carried.iter().collect(),
+                vids: other.carried.clone(),
             })
         })
         .collect()

@@ -22,22 +22,22 @@ use ipnet::IpNet;
 use super::{FloodGroup, FloodGroups, MirrorTable, PassingTable, Redirect};
 use crate::catalog::reason::{DropReason, PuntReason};
 use crate::lacp::GroupConfig;
-use crate::topology::{BfdTimers, Fragmentation, MacPolicy, TunnelDscp};
+use crate::topology::{BfdTimers, Fragmentation, MacPolicy, TunnelDscp, VlanSet};
 use crate::types::{
-    Fid, InterfaceId, MacAddr, MemberId, Name, PeerId, PortId, SegmentId, Tpid, UnderlayId, VlanId,
-    Vni,
+    Fid, InterfaceId, MacAddr, MemberId, Name, PeerId, PortId, SegmentId, SharedMap, SharedVec,
+    Tpid, UnderlayId, VlanId, Vni,
 };
 
-/// Everything that the workers of one host read.
+/// Everything that the workers of one host read. A clone shares all large parts.
 #[derive(Clone, Debug, PartialEq, Eq, Default)]
 pub struct Tables {
     /// By [`InterfaceId`].
     pub interfaces: Vec<InterfaceTable>,
     /// By [`PortId`]: the bridge ports of this host. A number whose port is gone keeps the port's
     /// last name, until another port takes it; nothing refers to it.
-    pub ports: Vec<PortTable>,
+    pub ports: SharedVec<PortTable>,
     /// By [`Fid`]; element 0 is unused and empty.
-    pub fids: Vec<FidTable>,
+    pub fids: SharedVec<FidTable>,
     /// Aggregations with a trunk that is up. Wherever an interface is named to send by, one of these
     /// stands for all members of its aggregation; it carries nothing else.
     pub lags: Vec<LagTable>,
@@ -119,16 +119,12 @@ pub enum TaggedClasses {
 /// One class for every VID, 0 and 4095 included: always 4096 elements. 0 and 4095 are never
 /// consulted.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub struct VidClasses(pub Box<[Class; 4096]>);
+pub struct VidClasses(pub SharedVec<Class>);
 
 impl VidClasses {
     /// The same class for every VID.
     pub fn uniform(class: Class) -> Self {
-        let classes = vec![class; 4096].into_boxed_slice();
-        match classes.try_into() {
-            Ok(classes) => Self(classes),
-            Err(_) => unreachable!("the vector above has 4096 elements"),
-        }
+        Self(SharedVec::repeat(class, 4096))
     }
 
     /// The class of `vid`.
@@ -138,7 +134,9 @@ impl VidClasses {
 
     /// Sets the class of `vid`.
     pub fn set(&mut self, vid: VlanId, class: Class) {
-        self.0[usize::from(vid.get())] = class;
+        if *self.get(vid) != class {
+            self.0[usize::from(vid.get())] = class;
+        }
     }
 }
 
@@ -390,8 +388,8 @@ pub struct Relay {
     pub interface: InterfaceId,
     /// The bridge port it is counted for.
     pub port: PortId,
-    /// VIDs that this trunk carries, ascending: a tagged per-VLAN BPDU goes only where its VLAN goes.
-    pub vids: Vec<VlanId>,
+    /// VIDs that this trunk carries: a tagged per-VLAN BPDU goes only where its VLAN goes.
+    pub vids: VlanSet,
 }
 
 /// The fate of a frame to a reserved destination.
@@ -416,9 +414,9 @@ pub struct UnderlayTable {
     /// for another address is not for us, whatever link it came by.
     pub local: Vec<IpAddr>,
     /// By [`PeerId`].
-    pub peers: Vec<PeerTable>,
+    pub peers: SharedVec<PeerTable>,
     /// The bridges that this host has, by VNI.
-    pub vnis: BTreeMap<Vni, VniTable>,
+    pub vnis: SharedMap<Vni, VniTable>,
     /// The multicast groups that bridges flood by.
     pub groups: FloodGroups,
     /// UDP ports at which VXLAN is expected, ascending.

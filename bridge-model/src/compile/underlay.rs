@@ -315,7 +315,7 @@ pub(super) fn build(local: &Local<'_>, numbering: &Numbering) -> UnderlayTable {
         links: links.collect(),
         local: addresses.into_iter().collect(),
         peers: peers.collect(),
-        vnis: vnis(local, numbering),
+        vnis: vnis(local, numbering).into_iter().collect(),
         groups: FloodGroups::default(),
         vxlan_ports: ports.into_iter().collect(),
         reserved: Some(reserved::in_tunnels()),

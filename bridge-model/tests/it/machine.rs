@@ -17,8 +17,8 @@ use bridge_model::compile::{
 };
 use bridge_model::topology::Topology;
 use bridge_model::types::{
-    Fid, IndividualMac, InterfaceId, MacAddr, MemberId, Name, PortId, Priority, Tpid, UnderlayId,
-    VlanId, VlanTag,
+    Fid, IndividualMac, InterfaceId, MacAddr, MemberId, Name, PortId, Priority, SharedVec, Tpid,
+    UnderlayId, VlanId, VlanTag,
 };
 use oracle::{Learned, Notice, Outcome};
 use wire::ethernet::Header;
@@ -76,7 +76,7 @@ impl Ingress {
         Self { fid, member, is_tunnelled: false, mark: Mark::NONE }
     }
 
-    fn is_redirected(self, (fid, peers): (&FidTable, &[PeerTable]), to: MemberId) -> bool {
+    fn is_redirected(self, (fid, peers): (&FidTable, &SharedVec<PeerTable>), to: MemberId) -> bool {
         let (from, to) = (fid.members[self.member.index()], fid.members[to.index()]);
         let MemberRoute::Tunnel { peer, .. } = from.route else { return false };
         let counts = match to.redirect {
@@ -126,7 +126,7 @@ impl Machine {
             !fids.contains(fid) && !members.contains(&(*fid, *member))
         });
         self.numbering.release(&members, &fids);
-        for (fid, _, mac) in &self.compiled.static_macs {
+        for (fid, mac) in self.compiled.static_macs.keys() {
             self.learned.remove(&(*fid, *mac));
         }
     }
@@ -301,8 +301,7 @@ impl Machine {
     }
 
     fn static_member(&self, fid: Fid, mac: IndividualMac) -> Option<MemberId> {
-        let statics = &self.compiled.static_macs;
-        statics.iter().find(|(f, _, m)| (*f, *m) == (fid, mac)).map(|(_, member, _)| *member)
+        self.compiled.static_macs.get(&(fid, mac)).copied()
     }
 
     fn learn(
@@ -383,7 +382,7 @@ impl Machine {
             return Ok(answer);
         }
         let fid = &self.compiled.tables.fids[ingress.fid.index()];
-        let peers = &self.compiled.tables.underlay.peers[..];
+        let peers = &self.compiled.tables.underlay.peers;
         let is_redirected = known.is_some_and(|to| ingress.is_redirected((fid, peers), to));
         let group = if is_redirected {
             0

@@ -275,7 +275,7 @@ impl<'a> Blame<'a> {
         for note in &site.notes {
             let Note::StaticNotInForce { entry, port } = note else { continue };
             let local = ports.binary_search_by(|one| one.name.cmp(port)).ok();
-            let remote = peers.binary_search_by(|one| one.name.cmp(port)).ok();
+            let remote = peers.iter().position(|one| one.name == *port);
             let cause = local.and_then(|at| self.port(ports.get(at)?));
             let cause = cause.or_else(|| self.tunnel(peers.get(remote?)?));
             self.explain(Reason::NotActive, &entry.to_string(), cause);

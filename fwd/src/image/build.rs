@@ -448,7 +448,7 @@ impl Builder<'_> {
         self.check_interface(relay.interface, || "a relay".to_owned())?;
         let facts = self.port(relay.port, || "a relay".to_owned())?;
         let mut vids = Box::new([0; 64]);
-        for vid in &relay.vids {
+        for vid in relay.vids.iter() {
             vids[usize::from(vid.get() / 64) & 63] |= 1 << (vid.get() % 64);
         }
         let mtu = self.tables.interfaces[relay.interface.index()].mtu;

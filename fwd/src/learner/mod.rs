@@ -23,6 +23,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
+use bridge_model::compile::StaticMacs;
 use bridge_model::types::{Epoch, Fid, IndividualMac, MemberId, PortId};
 use rtrb::Consumer;
 
@@ -193,7 +194,7 @@ impl Learner {
     pub fn install(
         &mut self,
         image: &Arc<Image>,
-        statics: &[(Fid, MemberId, IndividualMac)],
+        statics: &StaticMacs,
         now: Duration,
     ) -> Vec<((Fid, MemberId, IndividualMac), Refusal)> {
         self.recorder.advance(now);
@@ -229,11 +230,11 @@ impl Learner {
 
     fn install_statics(
         &mut self,
-        statics: &[(Fid, MemberId, IndividualMac)],
+        statics: &StaticMacs,
     ) -> Vec<((Fid, MemberId, IndividualMac), Refusal)> {
         let wanted: BTreeMap<(Fid, u64), MemberId> = statics
             .iter()
-            .map(|(fid, member, mac)| ((*fid, mac.get().to_u64()), *member))
+            .map(|((fid, mac), member)| ((*fid, mac.get().to_u64()), *member))
             .collect();
         let gone = self.statics.keys().filter(|key| !wanted.contains_key(key));
         let gone: Vec<(Fid, u64)> = gone.copied().collect();
@@ -248,12 +249,13 @@ impl Learner {
         self.statics = wanted;
         self.bring_back(gone);
         let mut refused = Vec::new();
-        for entry @ (fid, member, mac) in statics {
+        for ((fid, mac), member) in statics {
+            let entry = (*fid, *member, *mac);
             let mac = mac.get().to_u64();
             match self.writer.set_static(*fid, mac, *member) {
                 // Every host has it from the site, so it is nobody's to announce.
                 Ok(()) => self.journal.note(*fid, mac, None),
-                Err(refusal) => refused.push((*entry, refusal)),
+                Err(refusal) => refused.push((entry, refusal)),
             }
         }
         refused

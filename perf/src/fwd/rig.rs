@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::compile::{
-    CompileError, HostView, InterfaceView, Link, Numbering, Scope, Tables, compile,
+    CompileError, HostView, InterfaceView, Link, Numbering, Scope, StaticMacs, Tables, compile,
 };
 use bridge_model::site;
 use bridge_model::topology::Topology;
@@ -195,7 +195,7 @@ impl Control {
         let mut slots = CounterSlots::new(layout);
         let parts = learner.image_parts(Epoch(1), &mut slots, TICKS_PER_SECOND);
         let image = Arc::new(Image::build(&tables, parts)?);
-        learner.install(&image, &[], Duration::ZERO);
+        learner.install(&image, &StaticMacs::new(), Duration::ZERO);
         let (publisher, receivers) = publication(workers, &image);
         let hand = |receiver| {
             let (learn, ring) = RingBuffer::new(LEARN_RING);
@@ -266,7 +266,7 @@ impl Control {
         self.tables = compiled.tables;
         let parts = self.learner.image_parts(epoch, &mut self.slots, TICKS_PER_SECOND);
         self.image = Arc::new(Image::build(&self.tables, parts)?);
-        self.learner.install(&self.image, &[], now);
+        self.learner.install(&self.image, &StaticMacs::new(), now);
         self.publisher.publish(&self.image);
         self.learner.retire(self.numbering.retired(), self.numbering.retired_fids());
         self.is_quiesced = false;

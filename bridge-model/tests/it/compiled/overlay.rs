@@ -131,7 +131,9 @@ fn c1_peers_are_the_other_hosts_of_our_zones_and_foreign_tunnels_whose_family_we
     assert!(!peers(&site(&four)).iter().any(|peer| peer.starts_with("far")), "{four}");
     // What else a peer has comes from its zone; the liveness of a foreign endpoint from its tunnel.
     let compiled = site(SITE);
-    let [a, b, far] = &*compiled.tables.underlay.peers else { panic!() };
+    let [a, b, far] = compiled.tables.underlay.peers.iter().collect::<Vec<_>>()[..] else {
+        panic!()
+    };
     let vxlan = Encapsulation::Vxlan { port: 4789, checksum: false, accept_zero: false };
     assert_eq!((a.encapsulation, far.encapsulation), (vxlan, vxlan));
     assert_eq!(b.encapsulation, Encapsulation::Gre);

@@ -183,7 +183,7 @@ proptest! {
             let compiled = compile(&site, &view, &mut numbering).unwrap();
             check_members(&compiled.tables, &view.peers_down);
             check_references(&compiled.tables);
-            for (fid, member, _) in &compiled.static_macs {
+            for ((fid, _), member) in &compiled.static_macs {
                 let route = compiled.tables.fids[fid.index()].members[member.index()].route;
                 prop_assert_ne!(route, MemberRoute::Retired);
             }

@@ -173,7 +173,7 @@ fn t_stations_of_a_segment_are_reached_by_the_backup_once_the_designated_host_ha
     let site = with_static_macs(gateways("lease"), "t2");
     let way = |view: &HostView| {
         let found = compiled(&site, view);
-        let (fid, member, _) = found.static_macs[0];
+        let ((fid, _), member) = found.static_macs.iter().next().unwrap();
         match found.tables.fids[fid.index()].members[member.index()].route {
             MemberRoute::Tunnel { peer, .. } => {
                 found.tables.underlay.peers[peer.index()].name.to_string()
@@ -313,7 +313,7 @@ fn c6_a_static_mac_on_a_trunk_is_where_its_vlan_is_forwarded() {
         let site = with_static_macs(gateways("lease"), port);
         let found = compiled(&site, &here());
         assert_eq!((found.static_macs.len(), notes(&found).len()), (40, 0));
-        for (fid, member, mac) in &found.static_macs {
+        for ((fid, mac), member) in &found.static_macs {
             let route = found.tables.fids[fid.index()].members[member.index()].route;
             let [.., vid] = mac.get().octets();
             let is_mine = matches!(class(&found, vid.into()), Class::Forward { .. });
@@ -342,8 +342,8 @@ fn c6_with_leases_a_static_mac_on_a_trunk_is_behind_the_host_that_holds_its_vlan
     lines[5] = ("a", Some("h"));
     let found = compiled(&site, &leased("h", &lines, &[1, 6]));
     let place = |last: u8| {
-        let is_it = |(_, _, mac): &&(_, _, IndividualMac)| mac.get().octets()[5] == last;
-        let (fid, member, _) = found.static_macs.iter().find(is_it)?;
+        let is_it = |((_, mac), _): &(&(_, IndividualMac), _)| mac.get().octets()[5] == last;
+        let ((fid, _), member) = found.static_macs.iter().find(is_it)?;
         Some(match found.tables.fids[fid.index()].members[member.index()].route {
             MemberRoute::Port { port, .. } => {
                 found.tables.ports[usize::from(port.0)].name.to_string()
@@ -369,7 +369,7 @@ fn c6_a_static_mac_on_a_port_of_another_host_or_on_a_tunnel_is_behind_that_peer(
     let text = format!("{SITE}{statics}");
     let places = |found: &Compiled| -> Vec<String> {
         let tables = &found.tables;
-        let shown = found.static_macs.iter().map(|(fid, member, mac)| {
+        let shown = found.static_macs.iter().map(|((fid, mac), member)| {
             let [.., last] = mac.get().octets();
             match tables.fids[fid.index()].members[member.index()].route {
                 MemberRoute::Port { port, .. } => {

@@ -85,8 +85,8 @@ fn t_other_hosts_find_stations_behind_whoever_forwards_and_a_backup_gets_what_is
     assert_eq!(flood(&on_a, "v1"), ["@h/1"]);
     assert_eq!(flood(&on_a, "v2"), ["@h/2", "t2/2"]);
     let way = |vid: u8| {
-        let is_it = |(_, _, mac): &&(_, _, IndividualMac)| mac.get().octets()[5] == vid;
-        let (fid, member, _) = on_a.static_macs.iter().find(is_it).unwrap();
+        let is_it = |((_, mac), _): &(&(_, IndividualMac), _)| mac.get().octets()[5] == vid;
+        let ((fid, _), member) = on_a.static_macs.iter().find(is_it).unwrap();
         match on_a.tables.fids[fid.index()].members[member.index()].route {
             MemberRoute::Tunnel { peer, .. } => {
                 on_a.tables.underlay.peers[peer.index()].name.clone()

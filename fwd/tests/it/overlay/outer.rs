@@ -101,7 +101,7 @@ fn way(
         .flat_map(|(vni, bridge)| bridge.members.keys().map(|peer| (vni.get(), peer.index())))
         .collect();
     if !underlay.peers.is_empty() && !random.one_in(8) {
-        let mut peer = random.pick(&underlay.peers);
+        let mut peer = random.pick(&underlay.peers.iter().cloned().collect::<Vec<_>>());
         if !bridges.is_empty() && !random.one_in(4) {
             let (number, index) = random.pick(&bridges);
             (vni, peer) = (number, underlay.peers[index].clone());

@@ -257,7 +257,7 @@ fn a_peer_that_was_down_counts_as_up_when_it_is_watched_no_more_or_gone() {
         world.run(S);
         assert_eq!(changes(&world, 0), [down(2, Diagnostic::TIME_EXPIRED)]);
         if is_gone {
-            table.peers.clear();
+            table.peers = Vec::new().into();
         } else {
             table.peers[0].bfd = None;
         }
@@ -409,7 +409,8 @@ fn tables_that_change_elsewhere_leave_a_session_alone() {
     let (mut world, [mut table, _]) = established(4, (100, 3));
     let before = bfd(&world, 0);
     table.links.insert(0, table_link());
-    table.peers.insert(0, peer("another", "192.0.2.1", "192.0.2.9", &[(1, "192.0.2.9")]));
+    let another = peer("another", "192.0.2.1", "192.0.2.9", &[(1, "192.0.2.9")]);
+    table.peers = [&another].into_iter().chain(&table.peers).cloned().collect();
     table.peers[1].paths[0].link.0 = 1;
     world.hosts[0].machine.configure(world.now, &table, &[false, true]);
     let view = world.hosts[0].machine.peers().nth(1).unwrap();

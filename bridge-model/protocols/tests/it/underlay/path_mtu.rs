@@ -408,7 +408,7 @@ fn what_is_measured_to_a_foreign_endpoint_is_shown_and_changes_nothing() {
         world.configure(0, &table);
         world.run(60 * S);
         assert_eq!(state(&world).0, 1400);
-        table.peers.clear();
+        table.peers = Vec::new().into();
         world.configure(0, &table);
         assert_eq!(mtus(&world), []);
     }
@@ -471,7 +471,7 @@ fn a_peer_that_goes_takes_its_restriction_along() {
     let (mut world, mut table) = narrow(4, 1500, 1400);
     world.until(30 * S, |world| !mtus(world).is_empty());
     world.clear();
-    table.peers.clear();
+    table.peers = Vec::new().into();
     world.configure(0, &table);
     assert_eq!(mtus(&world), [(world.now, 1500)]);
 }

@@ -256,14 +256,14 @@ impl Run {
             Event::Sleep => self.now = self.machine.due().unwrap_or(self.now).max(self.now),
             Event::Configure { links, peers, bfd } => {
                 let mut table = site();
-                let mut number = 0;
-                table.peers.retain_mut(|peer| {
-                    number += 1;
-                    if !bfd {
-                        peer.bfd = None;
-                    }
-                    peers & 1 << (number - 1) != 0
+                let kept =
+                    table.peers.iter().zip(0..).filter(|(_, number)| peers & 1 << number != 0);
+                let kept = kept.map(|(peer, _)| {
+                    let mut peer = peer.clone();
+                    peer.bfd = peer.bfd.filter(|_| *bfd);
+                    peer
                 });
+                table.peers = kept.collect();
                 self.machine.configure(self.now, &table, links);
             }
         }

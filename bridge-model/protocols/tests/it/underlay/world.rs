@@ -95,7 +95,7 @@ pub(crate) fn table(
     local.extend(peers.iter().map(|peer| peer.local));
     local.sort_unstable();
     local.dedup();
-    UnderlayTable { links, local, peers, ..UnderlayTable::default() }
+    UnderlayTable { links, local, peers: peers.into(), ..UnderlayTable::default() }
 }
 
 pub(crate) struct Host {
