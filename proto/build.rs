@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use prost::Message;
 
-const FILES: [&str; 19] = [
+const FILES: [&str; 20] = [
     "v1/capture",
     "v1/cluster",
     "v1/config",
@@ -14,6 +14,7 @@ const FILES: [&str; 19] = [
     "v1/credentials",
     "v1/error",
     "v1/events",
+    "v1/fabric",
     "v1/host",
     "v1/interfaces",
     "v1/lags",

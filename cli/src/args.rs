@@ -8,6 +8,7 @@ mod cluster;
 mod counters;
 mod create;
 mod events;
+mod fabric;
 mod fdb;
 mod host;
 mod hosts;
@@ -38,6 +39,7 @@ pub(crate) use self::cluster::{Cluster, ClusterCertificate, ClusterJoin, Cluster
 pub(crate) use self::counters::{Drops, Ports, Tunnels};
 pub(crate) use self::create::{Create, Edit};
 pub(crate) use self::events::{Events, Severity};
+pub(crate) use self::fabric::{Fabric, FabricCommand};
 pub(crate) use self::fdb::{Fdb, FdbAdd, FdbDel, FdbFlush, FdbHistory, FdbShow};
 pub(crate) use self::host::{Host, HostSetup};
 pub(crate) use self::hosts::Hosts;
@@ -141,6 +143,8 @@ pub(crate) enum Command {
     Ports(Ports),
     /// Watch the rates of ports and VLANs, the workers and the drops; `?` lists the keys
     Top(Top),
+    /// Show the zone's control plane, and the peers, MACs and routes that come from it
+    Fabric(Fabric),
     /// Show the LAGs of this host, their links and their LACP partners
     #[command(aliases = ["lag", "lacp"])]
     Lags(Lags),

@@ -16,6 +16,7 @@ use proto::v1::gateway_config_client::GatewayConfigClient;
 use proto::v1::gateway_counters_client::GatewayCountersClient;
 use proto::v1::gateway_credentials_client::GatewayCredentialsClient;
 use proto::v1::gateway_events_client::GatewayEventsClient;
+use proto::v1::gateway_fabric_client::GatewayFabricClient;
 use proto::v1::gateway_interfaces_client::GatewayInterfacesClient;
 use proto::v1::gateway_lags_client::GatewayLagsClient;
 use proto::v1::gateway_state_client::GatewayStateClient;
@@ -207,6 +208,11 @@ impl Client {
     /// The part of the API that shows LAGs.
     pub(crate) fn lags(&self) -> GatewayLagsClient<Connection> {
         GatewayLagsClient::new(self.channel.clone())
+    }
+
+    /// The service of the zone's control plane.
+    pub(crate) fn fabric(&self) -> GatewayFabricClient<Connection> {
+        GatewayFabricClient::new(self.channel.clone())
     }
 
     /// The part of the API for ARP and ND suppression.

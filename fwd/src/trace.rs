@@ -21,7 +21,7 @@ use crate::mac::Scalar;
 use crate::pipeline::{
     Admission, Control, Destination, Parsed, Received, Shape, Source, Tunnelled, admit,
     admit_inner, answerable, begins_packet, destination, judge, open, reassembled, receive,
-    redirected, tunnel_fragment,
+    redirected, siblings, tunnel_fragment,
 };
 
 use exit::Exit;
@@ -189,8 +189,10 @@ impl<'i> Tracer<'i> {
                 }
                 self.steps.push(Step::Floods { destination: MacAddr::from_u64(parsed.dst) });
                 let exit = Exit { mark: class.mark.flooded(), ..exit };
-                let copies: Vec<Copy> =
-                    image.flood(class, parsed.flood()).map(|to| exit.copy(to)).collect();
+                let onward = Exit { mark: Mark::REDIRECTED.flooded(), ..exit };
+                let mut copies: Vec<Copy> =
+                    siblings(image, parsed).map(|to| onward.copy(to)).collect();
+                copies.extend(image.flood(class, parsed.flood()).map(|to| exit.copy(to)));
                 if copies.is_empty() {
                     return Err(image.why_no_flood(class));
                 }

@@ -40,11 +40,21 @@ impl NextHop {
 #[derive(Debug)]
 pub struct PeerCell {
     is_up: AtomicBool,
+    is_multihomed: AtomicBool,
     /// Of the next packet that is sent in fragments. All workers share it, so that no two use the same.
     identification: AtomicU32,
 }
 
 impl PeerCell {
+    /// A controller has MACs behind this peer and others at once. Frames move no MAC between two such peers.
+    pub fn set_multihomed(&self, is_multihomed: bool) {
+        self.is_multihomed.store(is_multihomed, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_multihomed(&self) -> bool {
+        self.is_multihomed.load(Ordering::Relaxed)
+    }
+
     /// The identification for the fragments of one packet.
     pub(crate) fn take_identification(&self) -> u32 {
         self.identification.fetch_add(1, Ordering::Relaxed)
@@ -87,7 +97,13 @@ impl UnderlayCells {
 
     /// The cell of a peer (a host or a tunnel, by its name); up when it is new.
     pub fn peer(&self, name: &Name) -> Arc<PeerCell> {
-        let new = || Arc::new(PeerCell { is_up: true.into(), identification: 0.into() });
+        let new = || {
+            Arc::new(PeerCell {
+                is_up: true.into(),
+                is_multihomed: false.into(),
+                identification: 0.into(),
+            })
+        };
         Arc::clone(self.peers.lock().entry(name.clone()).or_insert_with(new))
     }
 

@@ -10,11 +10,11 @@ use bridge_model::compile::{MacLimit, OverLimit, StormLimits, StormRate};
 use bridge_model::lacp::{Mode, Rate};
 use bridge_model::replicated::Object;
 use bridge_model::topology::{
-    AccessPort, AdminState, Ageing, Attachment, BfdTimers, Binding, Bridge, Direction, Failover,
-    Fragmentation, GatewayBridge, Host, IpFamily, LacpOptions, Lag, LinkKey, MacPolicy, Mirror,
-    NativeEgress, RedundancyMode, ReservedPolicy, Route, Seed, StaticKey, StaticMac, StormControl,
-    Topology, TrunkPort, Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink,
-    VlanLink, VlanSet, Vtep,
+    AccessPort, AdminState, Ageing, Attachment, BfdTimers, Binding, Bridge, ControlPlane,
+    Direction, Failover, Fragmentation, GatewayBridge, Host, IpFamily, LacpOptions, Lag, LinkKey,
+    MacPolicy, Mirror, NativeEgress, RedundancyMode, ReservedPolicy, Route, Seed, SendsTo,
+    StaticKey, StaticMac, StormControl, Topology, TrunkPort, Tunnel, TunnelDscp, TunnelKind,
+    TunnelZone, UdpChecksum, UnderlayLink, VlanLink, VlanSet, Vtep,
 };
 use bridge_model::types::{IndividualMac, MacAddr, Name, Tpid, VlanId, Vni};
 use proptest::collection::{btree_map, btree_set, vec};
@@ -101,8 +101,14 @@ fn host() -> impl Strategy<Value = Host> {
     let route = (net, vec(any::<std::net::IpAddr>(), 0..3))
         .prop_map(|(to, via)| Route { to: to.trunc(), via });
     let vtep = any::<(Option<std::net::Ipv4Addr>, Option<std::net::Ipv6Addr>)>();
-    (name(), vtep, vec(link, 0..3), vec(route, 0..3)).prop_map(
-        |(name, (v4, v6), underlay, routes)| Host { name, vtep: Vtep { v4, v6 }, underlay, routes },
+    (name(), vtep, vec(link, 0..3), vec(route, 0..3), any::<Option<std::net::IpAddr>>()).prop_map(
+        |(name, (v4, v6), underlay, routes, anycast_vtep)| Host {
+            name,
+            vtep: Vtep { v4, v6 },
+            anycast_vtep,
+            underlay,
+            routes,
+        },
     )
 }
 
@@ -270,8 +276,10 @@ fn tunnel_zone() -> impl Strategy<Value = TunnelZone> {
     let checksum = select(checksums.to_vec());
     let fragmentation = select(&[Fragmentation::Auto, Fragmentation::All, Fragmentation::Off][..]);
     let ttl = prop_oneof![Just(TunnelZone::DEFAULT_TTL), 1..=u8::MAX];
+    let planes = [ControlPlane::Evpn, ControlPlane::Ovsdb, ControlPlane::Api];
+    let plane = prop_oneof![Just(ControlPlane::None), select(planes.to_vec())];
     let outer = (dscp, any::<bool>(), ttl, fragmentation);
-    (name(), kind, family, vec(name(), 0..3), checksum, port, outer, bfd()).prop_map(
+    (name(), kind, family, vec(name(), 0..3), checksum, port, outer, bfd(), plane).prop_map(
         |(
             name,
             kind,
@@ -281,9 +289,11 @@ fn tunnel_zone() -> impl Strategy<Value = TunnelZone> {
             udp_port,
             (dscp, ecn, ttl, fragmentation),
             bfd,
+            control_plane,
         )| TunnelZone {
             name,
             kind,
+            control_plane,
             family,
             hosts,
             udp_checksum,
@@ -298,16 +308,17 @@ fn tunnel_zone() -> impl Strategy<Value = TunnelZone> {
 }
 
 fn tunnel() -> impl Strategy<Value = Tunnel> {
-    (name(), name(), any::<std::net::IpAddr>(), vec(name(), 0..3), bfd(), any::<bool>()).prop_map(
-        |(name, zone, remote, bridges, bfd, ingress_replication)| Tunnel {
+    let sends_to = select(&[SendsTo::One, SendsTo::All, SendsTo::Anycast][..]);
+    (name(), name(), any::<std::net::IpAddr>(), vec(name(), 0..3), bfd(), any::<bool>(), sends_to)
+        .prop_map(|(name, zone, remote, bridges, bfd, ingress_replication, sends_to)| Tunnel {
             name,
             zone,
             remote,
             bridges,
             bfd,
             ingress_replication,
-        },
-    )
+            sends_to,
+        })
 }
 
 /// Timers other than the defaults.

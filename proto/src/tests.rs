@@ -88,6 +88,7 @@ fn the_descriptor_set_names_every_file_it_needs_and_every_service() {
         "GatewayCounters",
         "GatewayCredentials",
         "GatewayEvents",
+        "GatewayFabric",
         "GatewayInterfaces",
         "GatewayLags",
         "GatewayState",

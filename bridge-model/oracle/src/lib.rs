@@ -52,7 +52,6 @@ use bridge_model::topology::{Ageing, LinkKey, StormControl, Topology};
 use bridge_model::types::{IndividualMac, InterfaceId, MacAddr, Name, VlanId};
 use wire::ethernet::Header;
 use wire::reserved as reserved_addresses;
-use wire::tunnel::Mark;
 
 use classify::{Arrival, Entrance};
 use fdb::Fdb;
@@ -208,7 +207,7 @@ impl Oracle {
             popped: 0,
             storm: StormControl::OFF,
         };
-        if inner.mark != Mark::REDIRECTED {
+        if !inner.mark.is_redirected() {
             self.learn(&arrival, inner.source)?;
         }
         let transit = Transit::unchanged(&inner.frame, inner.header).with_priority(inner.priority);

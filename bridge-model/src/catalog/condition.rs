@@ -192,6 +192,30 @@ conditions! {
         effect: "Its broadcasts, ARP requests included, are dropped as `group_unknown`. End hosts behind the VTEP cannot reach an end host here until that one transmits to them.",
         remedy: "Set `floodGroup` on the bridge to the group in the message, and leave `ingressReplication` off on the tunnel. Or have the VTEP flood to each host by unicast.",
         details: "The message is about the newest such frame. The condition clears when the group is joined, or five minutes after the last frame. It cannot be raised if a snooping switch keeps the group from this host, or if the underlay link has a `kernel` interface, which gets these frames.";
+    ControllerDown = "CONTROLLER_DOWN", Error,
+        meaning: "The zone's controller has not synchronised since this host started, or says that the fabric does not reach this host.",
+        effect: "A gateway leaves its VLANs and MLAGs to another one that can forward. Without one it goes on with the peers and MACs that it has.",
+        remedy: "See the message and `sluice fabric`. Check FRR's sessions, the database, or the program that uses the API.";
+    ControllerStale = "CONTROLLER_STALE", Warning,
+        meaning: "This host has lost its connection to the zone's controller.",
+        effect: "Forwarding goes on with the last peers, MACs and routes. New VTEPs are not reached.",
+        remedy: "See the message, and start the controller or its database again.";
+    ControllerProblem = "CONTROLLER_PROBLEM", Warning,
+        meaning: "Something that the zone's controller says, or needs, does not fit this host or the site.",
+        effect: "That part is not in use. All else is.",
+        remedy: "Do what the message says.";
+    FabricVniUnknown = "FABRIC_VNI_UNKNOWN", Warning,
+        meaning: "The controller names peers or MACs in a VNI that no bridge on this host has.",
+        effect: "They are kept, and used as soon as a bridge has the VNI.",
+        remedy: "Set `vni` on the bridge that is meant, or take this host out of that network in the controller.";
+    FabricMacDuplicate = "FABRIC_MAC_DUPLICATE", Warning,
+        meaning: "For ten seconds the controller has placed a MAC behind an external VTEP, while it is on a port of this host.",
+        effect: "Frames for the MAC go to its static entry, or else to where it was seen last.",
+        remedy: "Give one of the two end hosts another MAC, or remove the old port from the controller.";
+    FabricLimit = "FABRIC_LIMIT", Warning,
+        meaning: "The controller names more peers, MACs or routes than this host takes.",
+        effect: "Frames to further MACs are flooded. Further peers are not reached.",
+        remedy: "Filter what the controller sends to this host and have it synchronise again, or raise the limit that the message names.";
     PortWaiting = "PORT_WAITING", Warning,
         meaning: "A port is bound to an interface that is neither in the node file nor was added.",
         effect: "The port carries no traffic until the interface exists.",

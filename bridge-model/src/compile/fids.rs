@@ -180,7 +180,10 @@ impl Plan {
     fn add_distant_segments(&mut self, local: &Local<'_>) {
         for (key, link) in &local.topology.vlan_links {
             let domain = bridge_domain(local, &link.bridge);
-            let Some((_, vni)) = tunnelled(local, &domain) else { continue };
+            let Some((bridge, vni)) = tunnelled(local, &domain) else { continue };
+            if local.view.fabric.has_chosen(bridge) {
+                continue;
+            }
             let Some(members) = self.domains.get_mut(&domain) else { continue };
             let place = Place::segment(key);
             if members.contains_key(&place) || !local.is_one_place(key) {
@@ -245,6 +248,8 @@ fn tunnelled<'a>(local: &Local<'a>, domain: &Domain) -> Option<(&'a Bridge, Vni)
 fn is_member(local: &Local<'_>, bridge: &Bridge, peer: &LocalPeer<'_>) -> bool {
     let is_there = match peer.tunnel {
         Some(tunnel) => tunnel.bridges.contains(&bridge.name),
+        None if local.view.fabric.has_chosen(bridge) => false,
+        None if peer.is_sibling() => true,
         None => local.presence.get(&bridge.name).is_some_and(|hosts| hosts.contains(peer.name)),
     };
     is_there && !local.view.peers_down.contains(peer.name)

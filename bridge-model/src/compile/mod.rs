@@ -6,6 +6,7 @@ mod fids;
 mod groups;
 mod interfaces;
 mod lags;
+mod learned;
 mod local;
 mod mirrors;
 mod numbering;
@@ -27,6 +28,7 @@ use crate::types::{Fid, IndividualMac, MemberId, SharedMap};
 pub use elected::forwarders;
 pub use error::{CompileError, Hosts, Note};
 pub use groups::{FloodGroup, FloodGroups};
+pub use learned::{Learned, NextHop, covering};
 pub use mirrors::MirrorTable;
 pub use numbering::{Domain, Location, Numbering, Place, ReroutedSegment};
 pub use passing::{PassingRole, PassingTable};
@@ -67,6 +69,7 @@ pub fn compile(
     view: &HostView,
     numbering: &mut Numbering,
 ) -> Result<Compiled, CompileError> {
+    let topology = &*view.fabric.over(topology);
     let local = local::Local::new(topology, view);
     let mut next = numbering.clone();
     next.assign_ports(local.bindings())?;

@@ -22,7 +22,7 @@ use ipnet::IpNet;
 use super::{FloodGroup, FloodGroups, MirrorTable, PassingTable, Redirect};
 use crate::catalog::reason::{DropReason, PuntReason};
 use crate::lacp::GroupConfig;
-use crate::topology::{BfdTimers, Fragmentation, MacPolicy, TunnelDscp, VlanSet};
+use crate::topology::{BfdTimers, Fragmentation, MacPolicy, SendsTo, TunnelDscp, VlanSet};
 use crate::types::{
     Fid, InterfaceId, MacAddr, MemberId, Name, PeerId, PortId, SegmentId, SharedMap, SharedVec,
     Tpid, UnderlayId, VlanId, Vni,
@@ -451,6 +451,10 @@ pub struct PeerTable {
     pub name: Name,
     /// It is a host of this site, which answers pings as we do, and not a foreign endpoint.
     pub is_host: bool,
+    /// It is a host that shares the anycast address of this one.
+    pub is_sibling: bool,
+    /// Which hosts an external VTEP sends to.
+    pub sends_to: SendsTo,
     /// What its frames are counted for; named [`Name::of_peer`].
     pub port: PortId,
     /// Our address.

@@ -9,11 +9,12 @@ use super::fids::bridge_domain;
 use super::local::Local;
 use super::{
     Encapsulation, FloodGroups, HostView, InterfaceView, Link, Note, Numbering, PathTable,
-    PeerTable, Place, SegmentTable, Speakers, UnderlayLinkTable, UnderlayTable, VniTable, reserved,
+    PeerTable, Place, SegmentTable, Speakers, UnderlayLinkTable, UnderlayTable, VniTable, covering,
+    reserved,
 };
 use crate::topology::{
-    Host, IpFamily, Kind, LinkKey, ObjectRef, Route, Topology, Tunnel, TunnelKind, TunnelZone,
-    UdpChecksum, UnderlayLink,
+    Host, IpFamily, Kind, LinkKey, ObjectRef, Route, SendsTo, Topology, Tunnel, TunnelKind,
+    TunnelZone, UdpChecksum, UnderlayLink,
 };
 use crate::types::{InterfaceId, MemberId, Name, PeerId, PortId, SegmentId, UnderlayId, Vni};
 
@@ -79,7 +80,9 @@ impl<'a> Underlay<'a> {
                     continue;
                 }
                 if let Some((local, remote)) = between(host, peer, zone.family) {
-                    let found = underlay.peer(view, zone, &peer.name, None, (local, remote));
+                    let mut found = underlay.peer(view, zone, &peer.name, None, (local, remote));
+                    found.table.is_sibling =
+                        host.anycast_vtep.is_some() && host.anycast_vtep == peer.anycast_vtep;
                     peers.entry(&peer.name).or_insert(found);
                 }
             }
@@ -127,13 +130,23 @@ impl<'a> Underlay<'a> {
         tunnel: Option<&'a Tunnel>,
         (local, remote): (IpAddr, IpAddr),
     ) -> LocalPeer<'a> {
-        let paths = self.paths(remote);
+        let anycast = self.host.and_then(|host| host.anycast_vtep);
+        let (sends_to, local) = match (tunnel.map(|tunnel| tunnel.sends_to), anycast) {
+            (Some(SendsTo::Anycast), Some(shared)) if shared.is_ipv4() == remote.is_ipv4() => {
+                (SendsTo::Anycast, shared)
+            }
+            (Some(SendsTo::All), _) => (SendsTo::All, local),
+            _ => (SendsTo::One, local),
+        };
+        let paths = self.paths(view, remote);
         let links = paths.iter().filter_map(|path| self.links.get(path.link.index()));
         let smallest = links.map(|link| link.view.mtu).min();
         let probed = view.path_mtus.get(name).copied().unwrap_or(u16::MAX);
         let table = PeerTable {
             name: name.clone(),
             is_host: tunnel.is_none(),
+            is_sibling: false,
+            sends_to,
             port: PortId::default(),
             local,
             remote,
@@ -150,8 +163,8 @@ impl<'a> Underlay<'a> {
     }
 
     /// The ways to an address. One that is on a link needs no router. Otherwise the most specific route
-    /// with a next hop on a link decides. A link without carrier is none.
-    fn paths(&self, to: IpAddr) -> Vec<PathTable> {
+    /// with a next hop on a link decides, a static one before a learned one. A link without carrier is none.
+    fn paths(&self, view: &HostView, to: IpAddr) -> Vec<PathTable> {
         if let Some(link) = self.link_to(to) {
             return vec![PathTable { link, next_hop: to }];
         }
@@ -168,7 +181,18 @@ impl<'a> Underlay<'a> {
             ways.truncate(Route::MAX_NEXT_HOPS);
             ways
         };
-        routes.iter().map(ways).find(|ways| !ways.is_empty()).unwrap_or_default()
+        let configured = routes.iter().map(|route| (route.to, ways(route)));
+        let learned = covering(&view.fabric.routes, to).map(|(prefix, hops)| {
+            let ways = hops.iter().filter_map(|hop| {
+                let (link, _) =
+                    self.numbered(|on| on.has_carrier() && on.link.label() == hop.link).next()?;
+                Some(PathTable { link, next_hop: hop.address })
+            });
+            (*prefix, ways.take(Route::MAX_NEXT_HOPS).collect())
+        });
+        let usable = configured.chain(learned).filter(|(_, ways)| !ways.is_empty());
+        let best = usable.min_by_key(|(prefix, _)| std::cmp::Reverse(prefix.prefix_len()));
+        best.map(|(_, ways)| ways).unwrap_or_default()
     }
 
     /// The link with carrier whose prefix holds an address: of several the longest prefix, then the
@@ -248,6 +272,11 @@ impl<'a> Underlay<'a> {
 }
 
 impl LocalPeer<'_> {
+    /// It shares this host's anycast address, so it may hand on frames of any bridge.
+    pub(super) const fn is_sibling(&self) -> bool {
+        self.table.is_sibling
+    }
+
     /// The largest layer 3 packet that it takes, in octets; `None` without a path, by which nothing
     /// leaves, however small.
     pub(super) fn inner_mtu(&self) -> Option<u16> {
@@ -308,7 +337,8 @@ pub(super) fn build(local: &Local<'_>, numbering: &Numbering) -> UnderlayTable {
         kernel: link.kernel,
     });
     let of_links = underlay.links.iter().flat_map(|link| &link.link.addresses).map(IpNet::addr);
-    let addresses: BTreeSet<IpAddr> = of_links.chain(host.vtep.addresses()).collect();
+    let addresses: BTreeSet<IpAddr> =
+        of_links.chain(host.vtep.addresses()).chain(host.anycast_vtep).collect();
     let vxlan = underlay.zones.iter().filter(|zone| zone.kind == TunnelKind::Vxlan);
     let ports: BTreeSet<u16> = vxlan.map(|zone| zone.udp_port).collect();
     UnderlayTable {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use super::Learned;
 use crate::assignment::{Assignment, Assignments};
 use crate::catalog::reason::DropReason;
 use crate::replicated::NodeId;
@@ -113,6 +114,8 @@ pub struct HostView {
     /// By port: what loop detection and the guards have blocked. Where a loop is blocked nobody else forwards in its
     /// place: there it would be the same one.
     pub shut: BTreeMap<Name, Shut>,
+    /// What a controller adds to the site.
+    pub fabric: Arc<Learned>,
 }
 
 impl Leases {
@@ -135,7 +138,7 @@ impl HostView {
     const DEFAULT_SYSTEM_ID: MacAddr = MacAddr::new([0x02, 0, 0, 0, 0, 1]);
 
     /// A host that knows of no peer that is out of reach, and of no cluster.
-    pub const fn new(host: Name, interfaces: Vec<InterfaceView>) -> Self {
+    pub fn new(host: Name, interfaces: Vec<InterfaceView>) -> Self {
         Self {
             host,
             interfaces,
@@ -148,6 +151,7 @@ impl HostView {
             lags_left: BTreeSet::new(),
             withdrawn_trunks: BTreeSet::new(),
             shut: BTreeMap::new(),
+            fabric: Arc::default(),
         }
     }
 

@@ -8,7 +8,9 @@
 use std::fmt;
 
 use super::{Action, Change, Edit, NodeId, Object, Replicated};
-use crate::topology::{Fragmentation, Kind, MacPolicy, Mirror, Topology, TunnelZone};
+use crate::topology::{
+    ControlPlane, Fragmentation, Kind, MacPolicy, Mirror, SendsTo, Topology, TunnelZone,
+};
 
 /// A version of the log's format and of the rules that apply it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -94,6 +96,7 @@ fn of_object(object: &Object) -> LogVersion {
         .max(of_port_modes(object))
         .max(of_flood_groups(object))
         .max(of_seed(object))
+        .max(of_fabric(object))
         .max(of_trunk_probes(object))
         .max(of_outer_headers(object))
         .max(of_mac_policy(object))
@@ -127,6 +130,16 @@ fn of_outer_headers(object: &Object) -> LogVersion {
         && zone.ttl == TunnelZone::DEFAULT_TTL
         && zone.fragmentation == Fragmentation::default();
     if is_default { LogVersion::V1 } else { LogVersion::V2 }
+}
+
+fn of_fabric(object: &Object) -> LogVersion {
+    let is_newer = match object.bare() {
+        Object::Host(host) => host.anycast_vtep.is_some(),
+        Object::TunnelZone(zone) => zone.control_plane != ControlPlane::None,
+        Object::Tunnel(tunnel) => tunnel.sends_to != SendsTo::One,
+        _ => false,
+    };
+    if is_newer { LogVersion::V2 } else { LogVersion::V1 }
 }
 
 fn of_trunk_probes(object: &Object) -> LogVersion {

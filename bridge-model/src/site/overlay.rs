@@ -10,8 +10,8 @@ use super::node::{Node, Value};
 use super::values::{self, Errors, keywords, word};
 use crate::text::{Quoted, parse_bool};
 use crate::topology::{
-    BfdTimers, Fragmentation, IpFamily, Route, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum,
-    UnderlayLink, Value as Written, Vtep,
+    BfdTimers, ControlPlane, Fragmentation, IpFamily, Route, SendsTo, TunnelDscp, TunnelKind,
+    TunnelZone, UdpChecksum, UnderlayLink, Value as Written, Vtep,
 };
 
 pub(crate) const ADDRESS: Format<IpAddr> = Format {
@@ -127,6 +127,14 @@ pub(crate) const DESTINATION: Format<IpNet> = Format {
 
 pub(crate) const TUNNEL_KIND: Format<TunnelKind> =
     keywords!("`vxlan` or `gre`", [TunnelKind::Vxlan, TunnelKind::Gre]);
+
+pub(crate) const CONTROL_PLANE: Format<ControlPlane> = keywords!(
+    "`none`, `evpn`, `ovsdb` or `api`",
+    [ControlPlane::None, ControlPlane::Evpn, ControlPlane::Ovsdb, ControlPlane::Api]
+);
+
+pub(crate) const SENDS_TO: Format<SendsTo> =
+    keywords!("`one`, `all` or `anycast`", [SendsTo::One, SendsTo::All, SendsTo::Anycast]);
 
 pub(crate) const CHECKSUM: Format<UdpChecksum> = keywords!(
     "`auto`, `zero` or `computed`",

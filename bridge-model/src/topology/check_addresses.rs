@@ -5,7 +5,7 @@ use std::net::IpAddr;
 
 use super::check::{Errors, the};
 use super::{
-    Host, Kind, ObjectRef, OverlayError, Spot, Topology, TopologyError, unfit_for_host,
+    Host, IpFamily, Kind, ObjectRef, OverlayError, Spot, Topology, TopologyError, unfit_for_host,
     unfit_for_link,
 };
 
@@ -16,6 +16,24 @@ impl Topology {
         let vteps = self.check_vteps(errors);
         let on_links = self.check_links_addresses(&vteps, errors);
         self.check_remotes(&vteps, &on_links, errors);
+        self.check_anycast([&vteps, &on_links], errors);
+    }
+
+    /// Hosts may share an anycast address, but it is nobody's own.
+    fn check_anycast(&self, owners: [&BTreeMap<IpAddr, ObjectRef>; 2], errors: &mut Errors) {
+        for host in self.hosts.values() {
+            let Some(address) = host.anycast_vtep else { continue };
+            let (object, spot) = (the(Kind::Host, &host.name), Spot::of("anycastVtep"));
+            if let Some(why) = unfit_for_host(&address) {
+                errors.push(OverlayError::NotAHostAddress { object, spot, address, why }.into());
+            } else if let Some(other) = owners.iter().find_map(|all| all.get(&address)).cloned() {
+                errors.push(OverlayError::AddressTaken { object, spot, address, other }.into());
+            } else if host.vtep.get(IpFamily::of(&address)).is_none() {
+                let value = address.to_string();
+                let expected = "an address of an IP version in which the host has a `vtep`";
+                errors.push(OverlayError::OutOfRange { object, spot, value, expected }.into());
+            }
+        }
     }
 
     fn check_that_addresses_fit(&self, errors: &mut Errors) {

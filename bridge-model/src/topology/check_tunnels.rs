@@ -4,8 +4,8 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use super::check::{Errors, the};
 use super::{
-    BfdTimers, Host, IpFamily, Kind, ObjectRef, OverlayError, Spot, Topology, TopologyError,
-    Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum,
+    BfdTimers, ControlPlane, Host, IpFamily, Kind, ObjectRef, OverlayError, SendsTo, Spot,
+    Topology, TopologyError, Tunnel, TunnelDscp, TunnelKind, TunnelZone, UdpChecksum,
 };
 use crate::types::Name;
 
@@ -22,6 +22,11 @@ impl Topology {
             let object = the(Kind::Tunnel, &tunnel.name);
             check_names(&object, "bridges", &tunnel.bridges, errors);
             errors.extend(bad_bfd(&object, tunnel.bfd).map(Into::into));
+            if tunnel.sends_to == SendsTo::Anycast && tunnel.bfd.is_some() {
+                let (object, spot, value) = (object.clone(), Spot::of("sendsTo"), "anycast".into());
+                let expected = "`one` or `all`, or no `bfd`: hosts cannot share a BFD session";
+                errors.push(OverlayError::OutOfRange { object, spot, value, expected }.into());
+            }
             for name in &tunnel.bridges {
                 if self.bridges.get(name).is_some_and(|bridge| bridge.vni.is_none()) {
                     errors.push(TopologyError::BridgeWithoutVni {
@@ -147,6 +152,11 @@ fn check_ranges(zone: &TunnelZone, errors: &mut Errors) {
         && !zone.dscp.is_in_range()
     {
         refuse("dscp", dscp.to_string(), "0 to 63, or `copy`");
+    }
+    let needs_vxlan = matches!(zone.control_plane, ControlPlane::Evpn | ControlPlane::Ovsdb);
+    if needs_vxlan && zone.kind == TunnelKind::Gre {
+        let expected = "`none` or `api` for GRE, or `kind: vxlan`";
+        refuse("controlPlane", zone.control_plane.name().to_owned(), expected);
     }
     if zone.ttl == 0 {
         refuse("ttl", zone.ttl.to_string(), "1 to 255; the default is 64");

@@ -7,6 +7,7 @@ mod check_addresses;
 mod check_groups;
 mod check_tunnels;
 mod check_underlay;
+mod control_plane;
 mod error;
 mod failover;
 mod fields;
@@ -29,6 +30,7 @@ mod vlan_set;
 use std::collections::{BTreeMap, BTreeSet};
 
 pub use change::{Change, Difference, Prune};
+pub use control_plane::{ControlPlane, SendsTo};
 pub use error::TopologyError;
 pub use failover::{Failover, InvalidFailover};
 pub use fragmentation::Fragmentation;

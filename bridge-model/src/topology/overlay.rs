@@ -5,11 +5,12 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::Fragmentation;
+use super::{ControlPlane, Fragmentation, SendsTo};
 use crate::site::keys::{Key, site_keys};
 use crate::site::overlay::{
-    ADDRESS, BFD, BFD_INTERVAL, BFD_MULTIPLIER, CHECKSUM, DESTINATION, DSCP, FRAGMENTATION,
-    IP_VERSION, LINK_ADDRESSES, NEXT_HOPS, ROUTES, TTL, TUNNEL_KIND, UDP_PORT, UNDERLAY, VTEP,
+    ADDRESS, BFD, BFD_INTERVAL, BFD_MULTIPLIER, CHECKSUM, CONTROL_PLANE, DESTINATION, DSCP,
+    FRAGMENTATION, IP_VERSION, LINK_ADDRESSES, NEXT_HOPS, ROUTES, SENDS_TO, TTL, TUNNEL_KIND,
+    UDP_PORT, UNDERLAY, VTEP,
 };
 use crate::site::values::{BOOL, NAME, NAMES, VID};
 use crate::types::{Name, VlanId};
@@ -80,6 +81,10 @@ site_keys! {
         /// The host's VTEP addresses, to which other hosts send tunnel packets. Each is an address of
         /// an underlay link, or one that the fabric routes to this host.
         vtep: Vtep = Vtep::default() => Key::new("vtep", VTEP);
+        /// A second VTEP address, which redundant gateways share so that external VTEPs see them as
+        /// one. The underlay has to route it to each of them.
+        anycast_vtep: Option<IpAddr> = None => Key::optional("anycastVtep", ADDRESS)
+            .note("See [A pair as one VTEP](anycast.md).");
         /// The interfaces, or VLANs of them, on which the host speaks IP for its tunnels. It answers
         /// ARP, neighbour discovery and ping there.
         underlay: Vec<UnderlayLink> = Vec::new()
@@ -278,6 +283,10 @@ site_keys! {
         /// Its hosts, each with a `vtep`. A host may be in several zones, but two hosts share at most
         /// one.
         hosts: Vec<Name> = Vec::new() => Key::new("hosts", NAMES);
+        /// Who tells the zone's hosts of external VTEPs and their MACs, besides `tunnels`: BGP EVPN
+        /// through FRR, a `hardware_vtep` database, or a client of the API.
+        control_plane: ControlPlane = ControlPlane::None => Key::new("controlPlane", CONTROL_PLANE)
+            .note("See [Controllers](controllers.md).");
         /// The IP version of tunnels between its hosts; auto is IPv4 between two hosts that both have
         /// such a `vtep`, else IPv6.
         family: Option<IpFamily> = None => Key::new("ipVersion", IP_VERSION);
@@ -346,5 +355,9 @@ site_keys! {
         /// The external VTEP gets its own copy of flooded frames even in a bridge with a `floodGroup`.
         /// Set it for a VTEP that does not join the group.
         ingress_replication: bool = false => Key::new("ingressReplication", BOOL);
+        /// Where the external VTEP sends unicast: to the one host behind which it has learned the MAC,
+        /// to all hosts because it does not learn, or to their `anycastVtep`.
+        sends_to: SendsTo = SendsTo::One => Key::new("sendsTo", SENDS_TO)
+            .note("With `all`, only the DF forwards its frames into an MLAG.");
     }
 }

@@ -69,6 +69,12 @@ impl Name {
         Self(format_compact!("*{address}"))
     }
 
+    /// The name of a tunnel that a controller has added: its address, with dashes for colons.
+    pub fn of_vtep(address: IpAddr) -> Self {
+        let text = address.to_string().replace(':', "-");
+        Self(if text.starts_with('-') { format_compact!("0{text}") } else { text.into() })
+    }
+
     /// The host or tunnel that is reached by the port of this name; `None` if it is not such a port.
     pub fn peer(&self) -> Option<&str> {
         self.0.strip_prefix('@')

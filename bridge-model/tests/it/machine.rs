@@ -228,7 +228,7 @@ impl Machine {
         if destination.is_group() {
             self.storm(port, u8::from(!destination.is_broadcast()))?;
         }
-        if ingress.mark != Mark::REDIRECTED {
+        if !ingress.mark.is_redirected() {
             self.learn(ingress, behind, source)?;
         }
         self.forward(ingress, port, passing)

@@ -102,7 +102,12 @@ fn route(machine: usize) -> impl Strategy<Value = Route> {
 fn host(index: usize) -> impl Strategy<Value = Host> {
     let links = prop::collection::vec(link(index), 0..3);
     (vtep(index), links, prop::collection::vec(route(index), 0..3)).prop_map(
-        move |(vtep, underlay, routes)| Host { name: name(HOSTS[index]), vtep, underlay, routes },
+        move |(vtep, underlay, routes)| Host {
+            vtep,
+            underlay,
+            routes,
+            ..Host::new(name(HOSTS[index]))
+        },
     )
 }
 
@@ -147,6 +152,7 @@ fn tunnel(index: usize) -> impl Strategy<Value = Tunnel> {
             bridges: names(&bridges),
             bfd,
             ingress_replication: index == 1,
+            sends_to: bridge_model::topology::SendsTo::One,
         })
 }
 

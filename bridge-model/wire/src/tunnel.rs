@@ -32,8 +32,8 @@ pub struct Mark(pub u8);
 impl Mark {
     /// Nothing is said.
     pub const NONE: Self = Self(0);
-    /// The frame was sent to a host whose trunk has failed, and that one has passed it on. So its source is not behind
-    /// the host that says so. The number is that of no segment.
+    /// The frame was sent to a host whose trunk has failed, or to an anycast address, and was passed on. So its source is
+    /// not behind the host that says so. The number is that of no segment.
     ///
     /// Only a frame of which nothing was said is passed on: not twice, not one of which other hosts have a copy, and not one
     /// from a segment, which could then return to it.
@@ -55,6 +55,11 @@ impl Mark {
     /// The segment that it came in from.
     pub const fn segment(self) -> SegmentId {
         SegmentId(self.0 & Self::SEGMENT)
+    }
+
+    /// Whether it is [`Self::REDIRECTED`], flooded or not.
+    pub const fn is_redirected(self) -> bool {
+        self.0 & Self::SEGMENT == Self::SEGMENT
     }
 
     /// Other hosts got a copy, too: whoever speaks for a shared segment sends it on, and nobody else, even

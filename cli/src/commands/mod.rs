@@ -18,6 +18,7 @@ mod drops;
 mod edit;
 mod events;
 mod explain;
+mod fabric;
 mod fdb;
 mod findings;
 mod get;
@@ -107,6 +108,7 @@ async fn talk<W: Write>(
         Command::Set(given) => set::run(&client, &given, out).await,
         Command::Create(given) => create::run(&client, &given, out).await,
         Command::Edit(given) => edit::run(&client, &given, out).await,
+        Command::Fabric(given) => fabric::run(&client, given, out).await,
         Command::Lags(given) => lags::run(&client, given, out).await,
         Command::Lldp(given) => lldp::run(&client, given, out).await,
         Command::Clear(given) => clear::run(&client, given, out).await,

@@ -246,6 +246,7 @@ fn gateway_host() -> Host {
     };
     Host {
         vtep: texts(&["192.0.2.1", "2001:db8::1"]),
+        anycast_vtep: None,
         underlay: vec![untagged, tagged],
         routes: vec![host::Route {
             to: "0.0.0.0/0".to_owned(),
@@ -265,6 +266,7 @@ fn zone() -> TunnelZone {
         udp_port: 4789,
         dscp: "0".to_owned(),
         ecn: false,
+        control_plane: None,
         ttl: None,
         fragmentation: None,
         bfd: Some(BfdTimers { interval, multiplier: 3 }),

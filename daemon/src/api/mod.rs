@@ -20,6 +20,7 @@ use cluster::host::Cluster;
 use proto::v1::gateway_capture_server::GatewayCaptureServer;
 use proto::v1::gateway_counters_server::GatewayCountersServer;
 use proto::v1::gateway_events_server::GatewayEventsServer;
+use proto::v1::gateway_fabric_server::GatewayFabricServer;
 use proto::v1::gateway_interfaces_server::GatewayInterfacesServer;
 use proto::v1::gateway_lags_server::GatewayLagsServer;
 use proto::v1::gateway_state_server::GatewayStateServer;
@@ -31,17 +32,18 @@ use crate::api::interfaces::{Configured, InterfaceService, Registry};
 use crate::api::local_host::Local;
 use crate::api::reload::Reloader;
 use crate::api::service::{
-    CaptureService, CounterService, EventService, LagService, StateService, SuppressionService,
-    TraceService,
+    CaptureService, CounterService, EventService, FabricService, LagService, StateService,
+    SuppressionService, TraceService,
 };
 use crate::control::ControlHandle;
 use crate::state::Shared;
 
 /// The names of our services.
-const SERVICES: [&str; 8] = [
+const SERVICES: [&str; 9] = [
     "sluice.v1.GatewayCapture",
     "sluice.v1.GatewayState",
     "sluice.v1.GatewayEvents",
+    "sluice.v1.GatewayFabric",
     "sluice.v1.GatewayInterfaces",
     "sluice.v1.GatewaySuppression",
     "sluice.v1.GatewayTrace",
@@ -94,6 +96,7 @@ pub async fn serve(
         let capture = CaptureService::new(Arc::clone(&looked_at), config.clone());
         let suppression = SuppressionService::new(Arc::clone(&looked_at), config.clone());
         let counters = CounterService::new(Arc::clone(&looked_at), config.clone());
+        let fabric = FabricService::new(Arc::clone(&looked_at), config.clone());
         let lags = LagService::new(Arc::clone(&looked_at));
         let state = StateService::new(looked_at, control, config.clone(), Arc::clone(&registry));
         let interfaces = InterfaceService::new(Arc::clone(&registry), config.clone());
@@ -101,6 +104,7 @@ pub async fn serve(
             .add_service(GatewayEventsServer::new(events))
             .add_service(GatewayCaptureServer::new(capture))
             .add_service(GatewayCountersServer::new(counters))
+            .add_service(GatewayFabricServer::new(fabric))
             .add_service(GatewayLagsServer::new(lags))
             .add_service(GatewayInterfacesServer::new(interfaces))
             .add_service(GatewaySuppressionServer::new(suppression))

@@ -118,14 +118,19 @@ impl Control {
     /// Publishes the same site again, because the host or the MAC table has changed. What was learned
     /// in `void` is forgotten.
     pub(super) fn republish(&mut self, void: &[Scope]) {
+        if let Err(error) = self.try_republish(void) {
+            tracing::error!(%error, "cannot recompile the site");
+        }
+    }
+
+    pub(super) fn try_republish(&mut self, void: &[Scope]) -> Result<(), Failure> {
         let (began, site) = (self.shared.now(), self.shared.site());
         let precomputed = self.take_precomputed(void);
         let job =
             Job { site: &site.topology, view: &self.view, epoch: self.publisher.next_epoch() };
-        match precomputed.map_or_else(|| self.compiler.recompile(job, void), Ok) {
-            Ok(prepared) => self.publish(prepared, site.revision, began, None),
-            Err(error) => tracing::error!(%error, "cannot recompile the site"),
-        }
+        let prepared = precomputed.map_or_else(|| self.compiler.recompile(job, void), Ok)?;
+        self.publish(prepared, site.revision, began, None);
+        Ok(())
     }
 
     /// Hands the workers the tables of a change that was taken up at `began`. `cause` is why it flushes MACs, if it does.

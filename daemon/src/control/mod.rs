@@ -8,6 +8,7 @@ mod compiler;
 mod counter_slots;
 pub mod errors;
 mod events;
+mod fabric;
 mod failover;
 mod flapping;
 mod handle;
@@ -266,6 +267,7 @@ impl Control {
         self.follow_trunk_probes(now);
         self.shared_lags.compare(now, &self.shared, &self.failover.keeper, &self.protocol);
         self.follow_peers();
+        self.follow_fabric();
         self.follow_learner();
         self.follow_workers(now);
         self.follow_announcements();

@@ -1,6 +1,7 @@
 //! Shares [`failover::gateway::Gateway`] between the heartbeat, control and protocol threads, on the workers' clock.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
 use std::time::Duration;
@@ -25,6 +26,7 @@ pub struct Keeper {
     /// The heartbeat thread waits for this lock, and must not wait for long.
     gateway: PriorityMutex<Gateway>,
     live: Arc<Live>,
+    is_controller_down: Arc<AtomicBool>,
     ticks_per_second: u64,
     /// From the heartbeat thread to the protocol thread.
     digests: Inbox<FrameDigest>,
@@ -43,6 +45,7 @@ impl Keeper {
         Self {
             gateway,
             live,
+            is_controller_down: Arc::clone(&shared.fabric.is_down),
             ticks_per_second,
             digests: Inbox::default(),
             trunk_reports: Inbox::default(),
@@ -58,6 +61,11 @@ impl Keeper {
         self.handle(Event::Attached);
         heartbeats
             .tell(Order::Attach(Box::new(Reports { keeper: Arc::clone(self), now: self.now() })));
+    }
+
+    /// Whether the host has a controller that is down.
+    pub fn is_controller_down(&self) -> bool {
+        self.is_controller_down.load(Ordering::Relaxed)
     }
 
     /// Hands the gateway an event. Returns the actions that are the calling thread's to carry out.

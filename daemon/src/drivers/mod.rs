@@ -3,6 +3,7 @@
 pub mod devices;
 pub mod dpdk_log;
 pub mod events;
+pub mod fabric;
 pub mod failover;
 pub mod interface_files;
 pub mod link_watchdog;

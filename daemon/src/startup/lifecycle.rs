@@ -16,6 +16,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 use crate::api::cluster_agent::Agent;
 use crate::api::local_host::Local;
 use crate::api::{self, Served};
+use crate::drivers::fabric;
 use crate::drivers::failover::Keeper;
 use crate::drivers::link_watchdog::Guard;
 use crate::drivers::mac_sync;
@@ -74,6 +75,7 @@ pub fn run(node_path: &Path) -> Result<(), Ending> {
         ));
         let sharing = mac_sync::spawn(Arc::clone(&engine.shared), cluster.clone())
             .map_err(|why| error(&why))?;
+        let controller = fabric::spawn(Arc::clone(&engine.shared)).map_err(|why| error(&why))?;
         let first = follow(&engine, &cluster, &local);
         // A cluster that does not answer keeps nobody from forwarding, nor from asking why.
         let _ = tokio::time::timeout(FIRST_REVISION, first).await;
@@ -97,9 +99,10 @@ pub fn run(node_path: &Path) -> Result<(), Ending> {
         systemd::ready(&line);
         until_asked_to_stop(&engine.shared, &served, signals).await;
         systemd::stopping();
+        controller.prepare_to_stop();
         drain(&engine.leases).await;
         served.stop(LAST_REQUESTS).await;
-        drop(sharing);
+        drop((sharing, controller));
         cluster.stop().await;
         Ok(())
     })?;

@@ -9,6 +9,7 @@ pub mod clock;
 pub mod conditions;
 pub mod drop_samples;
 pub mod events;
+pub mod fabric;
 pub mod interface;
 pub mod interfaces;
 pub mod lint_cache;
@@ -256,6 +257,8 @@ pub struct Shared {
     pub protocols: Arc<Board>,
     /// What the API asks of it.
     pub suppression: Arc<Inbox<suppression::Request>>,
+    /// The zone's controller.
+    pub fabric: fabric::FabricState,
     /// How long programming and takeovers have taken.
     pub timings: Timings,
     /// The revision that all workers run.
@@ -271,6 +274,7 @@ impl Shared {
         workers: Vec<WorkerView>,
     ) -> Self {
         let observed = Mutex::new(Observed::default());
+        let fabric = fabric::FabricState::new(&site);
         let (site, learning) = (RwLock::new(site), Mutex::new(learning));
         let protocols = Arc::default();
         let programmed = watch::Sender::new(Revision::default());
@@ -290,6 +294,7 @@ impl Shared {
             baselines: Mutex::default(),
             protocols,
             suppression: Arc::default(),
+            fabric,
             timings: Timings::default(),
             programmed,
         }

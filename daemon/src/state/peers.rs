@@ -23,7 +23,7 @@ pub enum PeerState {
 
 /// The object that a peer is: a host or a tunnel.
 pub fn object(topology: &Topology, name: &Name) -> ObjectRef {
-    let kind = if topology.tunnels.contains_key(name) { Kind::Tunnel } else { Kind::Host };
+    let kind = if topology.hosts.contains_key(name) { Kind::Host } else { Kind::Tunnel };
     ObjectRef::new(kind, name)
 }
 

@@ -2,7 +2,7 @@
 
 use std::net::IpAddr;
 
-use bridge_model::types::Fid;
+use bridge_model::types::{Fid, MacAddr};
 use protocols::suppression::{Entry, Key};
 use tokio::sync::oneshot;
 
@@ -29,4 +29,6 @@ pub enum Request {
     List(Selection, oneshot::Sender<Vec<Entry>>),
     /// Forget those that are learned, and count them.
     Flush(Selection, oneshot::Sender<usize>),
+    /// A controller gives these addresses to MACs, or takes them back.
+    Bind(Vec<(Key, Option<MacAddr>)>),
 }

@@ -106,6 +106,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     if scope == Scope::Host {
         mac_table(shared, &mut list);
     }
+    list.extend(shared.fabric.conditions.lock().iter().cloned());
     list
 }
 

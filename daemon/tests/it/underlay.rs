@@ -1,5 +1,7 @@
 //! One gateway and the kernel as its neighbour on the underlay.
 
+mod controller;
+
 use std::fs;
 use std::process::{Child, Command, Stdio};
 

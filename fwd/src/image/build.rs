@@ -142,8 +142,7 @@ impl Image {
                 reserved,
             },
         )?;
-        let port_limits = builder.port_limits();
-        let storms_of_ports = builder.storms_of_ports();
+        let (port_limits, storms_of_ports) = (builder.port_limits(), builder.storms_of_ports());
         let mirrors = mirror::build(tables, &interfaces, |at| Some(builder.ports.get(at)?.slot));
         Ok(Self {
             epoch: parts.epoch,
@@ -156,6 +155,7 @@ impl Image {
             members: builder.members.into(),
             has_suppression: tables.fids.iter().any(|fid| fid.suppress),
             has_passing: !tables.passing.is_empty(),
+            has_flood_extras: flood::has_extras(tables),
             floods: builder.floods.into(),
             policies: builder.policies.into(),
             peers: builder.peers.into(),

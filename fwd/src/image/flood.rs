@@ -1,6 +1,6 @@
 //! The flood lists of a learning domain.
 
-use bridge_model::compile::{FidTable, MemberRoute};
+use bridge_model::compile::{FidTable, MemberRoute, Tables};
 use bridge_model::types::MemberId;
 
 use super::error::{ImageError, dangling, index};
@@ -41,4 +41,9 @@ pub(super) fn append(
     let of_unknown = group.filter(|_| fid.flood_group.is_some_and(|one| one.takes_unknown_unicast));
     let is_same = unknown == fid.flood && of_unknown == group;
     Ok([if is_same { all } else { push(&unknown, of_unknown)? }, all])
+}
+
+/// Whether a flood may need copies beyond its list: for a switchover, or for siblings.
+pub(super) fn has_extras(tables: &Tables) -> bool {
+    !tables.passing.is_empty() || tables.underlay.peers.iter().any(|peer| peer.is_sibling)
 }

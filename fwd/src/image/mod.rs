@@ -73,6 +73,8 @@ pub struct Image {
     pub(crate) has_suppression: bool,
     /// Some VLAN passes from one host to another.
     pub(crate) has_passing: bool,
+    /// A VLAN passes or the host has a sibling, so a flood may need more than its list.
+    pub(crate) has_flood_extras: bool,
     /// What arrives on the underlay.
     pub(crate) underlay: UnderlayImage,
     pub(crate) stacks: Box<[Box<ClassTable>]>,
@@ -339,7 +341,11 @@ impl Image {
 
     /// The flood list of a class's domain without peers that are down and without its own member.
     #[inline]
-    fn others(&self, class: ClassEntry, list: Flood) -> impl Iterator<Item = &MemberImage> {
+    pub(crate) fn others(
+        &self,
+        class: ClassEntry,
+        list: Flood,
+    ) -> impl Iterator<Item = &MemberImage> {
         let fid = self.fid(class.word.fid());
         let from = fid.members.index(class.word.member());
         let first = fid.flood[list as usize] as usize;

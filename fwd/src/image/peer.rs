@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 
 use bridge_model::compile::{Encapsulation, PathTable, PeerTable, UnderlayLinkTable};
-use bridge_model::topology::{Fragmentation, IpFamily, TunnelDscp};
+use bridge_model::topology::{Fragmentation, IpFamily, SendsTo, TunnelDscp};
 use bridge_model::types::InterfaceId;
 use wire::ip::{ETHER_TYPE_IPV4, ETHER_TYPE_IPV6, PROTOCOL_GRE, PROTOCOL_UDP};
 use wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, Mark, VXLAN_FLAG_VNI};
@@ -85,6 +85,10 @@ pub(crate) struct PeerImage {
     /// Octets from the outer IP header to the inner frame.
     pub(crate) overhead: u16,
     pub(crate) is_ipv4: bool,
+    /// It is a host that shares the anycast address of this one.
+    pub(crate) is_sibling: bool,
+    /// The anycast address, if it is an external VTEP that sends there.
+    pub(crate) anycast: Option<IpAddr>,
 }
 
 const _: () = assert!(size_of::<PeerImage>() == 64, "one cache line");
@@ -149,6 +153,8 @@ impl PeerImage {
             mtu: peer.mtu,
             overhead: peer.overhead(),
             is_ipv4: peer.remote.is_ipv4(),
+            is_sibling: peer.is_sibling,
+            anycast: (peer.sends_to == SendsTo::Anycast).then_some(peer.local),
         })
     }
 

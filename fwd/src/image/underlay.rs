@@ -17,6 +17,7 @@ use std::sync::Arc;
 use bridge_model::compile::{
     Encapsulation, PeerTable, Redirect, UnderlayLinkTable, UnderlayTable, VniTable,
 };
+use bridge_model::topology::SendsTo;
 use bridge_model::types::{
     Fid, InterfaceId, MemberId, PeerId, SegmentId, Tpid, UnderlayId, VlanId, Vni,
 };
@@ -111,6 +112,8 @@ pub(crate) struct SourceImage {
     pub(crate) has_bfd: bool,
     /// It is a host, whose segments we know.
     pub(crate) is_host: bool,
+    /// Of an external VTEP: the mark that all its frames get.
+    pub(crate) mark: Mark,
 }
 
 const _: () = assert!(size_of::<SourceImage>() <= 32, "two to a cache line");
@@ -514,5 +517,6 @@ fn source(peer: &PeerTable, image: &PeerImage) -> SourceImage {
         accepts_zero,
         has_bfd: peer.bfd.is_some(),
         is_host: peer.is_host,
+        mark: if peer.sends_to == SendsTo::All { Mark::NONE.flooded() } else { Mark::NONE },
     }
 }

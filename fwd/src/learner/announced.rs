@@ -48,6 +48,10 @@ impl Announced {
         if self.members.is_empty() { None } else { self.members.remove(&key(fid, mac)) }
     }
 
+    pub(super) fn keys(&self) -> impl Iterator<Item = (Fid, u64)> {
+        self.members.keys().map(|key| (Fid((key >> 48) as u16), key & 0xffff_ffff_ffff))
+    }
+
     /// Whether an entry is to be kept although its station was not heard, for it is announced there.
     pub(super) fn wants_fresh(&self, entry: &EntryView) -> bool {
         entry.idle_steps >= FRESHEN_AFTER && self.member(entry.fid, entry.mac) == Some(entry.member)
@@ -105,6 +109,7 @@ impl Learner {
         match learned {
             Learned::New | Learned::Moved { .. } | Learned::Same => {
                 self.flapping.announced(fid, mac, &image);
+                self.journal.touch(fid, mac);
                 self.announced.members.insert(key(fid, mac), member);
                 Shared::Done
             }
@@ -131,11 +136,12 @@ impl Learner {
         }
     }
 
-    fn remove_at(&mut self, fid: Fid, mac: u64, member: MemberId) {
+    pub(super) fn remove_at(&mut self, fid: Fid, mac: u64, member: MemberId) {
         if self.writer.get(fid, mac).is_some_and(|entry| !entry.is_static && entry.member == member)
             && let Some(entry) = self.writer.remove(fid, mac)
         {
             self.recorder.removed(self.image.as_deref(), &entry, Step::Withdrawn);
+            self.journal.touch(fid, mac);
         }
     }
 
@@ -160,7 +166,6 @@ impl Learner {
     /// Entries that change their place in the table between two calls can be missed. Then
     /// [`layout`](Self::layout) is another one than before.
     pub fn local_entries_in(&self, from: u64, count: u64) -> (Vec<EntryView>, Option<u64>) {
-        let end = from.saturating_add(count.max(1));
         let is_local = |entry: &EntryView| {
             let image = self.image.as_ref();
             let is_used = |image: &Arc<Image>| is_local(image, entry.fid, entry.member);
@@ -168,8 +173,7 @@ impl Learner {
             let is_ours = !entry.is_static && !is_theirs;
             is_ours && self.is_in_force(entry) && image.is_some_and(is_used)
         };
-        let entries = self.writer.entries_in(from..end).filter(is_local).collect();
-        (entries, (end < self.writer.buckets()).then_some(end))
+        self.entries_in(from, count, is_local)
     }
 
     /// Another one each time that entries have changed their place in the table.

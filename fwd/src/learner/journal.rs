@@ -31,6 +31,8 @@ pub struct Changes {
 pub(super) struct Journal {
     capacity: usize,
     changes: Changes,
+    /// For a second reader, who also follows what other hosts announce.
+    pub(super) touched: Option<Box<Self>>,
 }
 
 impl Journal {
@@ -41,10 +43,18 @@ impl Journal {
     }
 
     pub(super) fn is_kept(&self) -> bool {
-        self.capacity > 0
+        self.capacity > 0 || self.touched.is_some()
+    }
+
+    /// The entry of a MAC may have changed.
+    pub(super) fn touch(&mut self, fid: Fid, mac: u64) {
+        if let Some(touched) = &mut self.touched {
+            touched.note(fid, mac, None);
+        }
     }
 
     pub(super) fn note(&mut self, fid: Fid, mac: u64, member: Option<MemberId>) {
+        self.touch(fid, mac);
         if self.capacity == 0 {
             return;
         }

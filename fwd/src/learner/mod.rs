@@ -13,6 +13,7 @@
 //!    with the same tables (the MAC table has grown).
 
 mod announced;
+mod controlled;
 mod flapping;
 mod history;
 mod journal;
@@ -240,6 +241,7 @@ impl Learner {
         let gone: Vec<(Fid, u64)> = gone.copied().collect();
         for (fid, mac) in &gone {
             self.writer.remove(*fid, *mac);
+            self.journal.touch(*fid, *mac);
         }
         for (fid, mac) in wanted.keys().filter(|key| !self.statics.contains_key(key)) {
             if let Some(learned) = self.writer.get(*fid, *mac) {

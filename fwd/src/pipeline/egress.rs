@@ -340,8 +340,8 @@ impl<F: Frame> Egress<F> {
             let (limits, vid) = (image.storm_out(to), to.vid());
             limits == 0 || storm.admit(&image.storms, limits, kind, vid, ingress.now)
         };
-        if image.has_passing && image.fid(parsed.class.word.fid()).is_passing {
-            self.tell_flooded(image, &frame, parsed);
+        if image.has_flood_extras {
+            self.flood_extras(io, (image, ingress), &frame, parsed);
         }
         if let Some(period) = image.live.aftermath.period() {
             let time = (ingress.now, period);

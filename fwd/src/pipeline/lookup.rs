@@ -96,6 +96,13 @@ pub(crate) fn judge(
         if hit.is_static() {
             return Source::Drop(DropReason::StaticMacViolation);
         }
+        let is_multihomed = |member| {
+            let peer = image.member(fid_image.members, member).and_then(|place| image.peer(place));
+            peer.is_some_and(|(peer, _)| peer.cell.is_multihomed())
+        };
+        if is_multihomed(member) && is_multihomed(hit.member()) {
+            return Source::Same;
+        }
     }
     let policy = image.policy(fid_image.members, member);
     if !policy.learns() {

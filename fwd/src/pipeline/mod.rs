@@ -69,7 +69,7 @@ pub(crate) use fragment::Cut;
 pub(crate) use lookup::{Destination, Source, destination, judge};
 pub(crate) use parse::is_reserved;
 pub(crate) use reassembly::{begins_packet, reassembled, tunnel_fragment};
-pub(crate) use redirect::redirected;
+pub(crate) use redirect::{redirected, siblings};
 pub(crate) use rewrite::{fits, rewrite};
 pub(crate) use suppress::answerable;
 pub(crate) use tunnel::{enter, flow_of};

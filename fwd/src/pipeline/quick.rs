@@ -35,10 +35,8 @@ impl Found {
         key: u32,
         start: usize,
     ) -> Self {
-        let mark = Mark(if from.1.is_host { key.to_be_bytes()[0] } else { 0 });
-        if mark == Mark::REDIRECTED
-            || underlay.asks_for_segments && mark.segment() != SegmentId::NONE
-        {
+        let mark = Mark(if from.1.is_host { key.to_be_bytes()[0] } else { from.1.mark.0 });
+        if mark.is_redirected() || underlay.asks_for_segments && mark.segment() != SegmentId::NONE {
             return Self::NONE;
         }
         let column = u64::from(underlay.column(from, mark)) << 48;

@@ -134,9 +134,8 @@ fn judge(
                 return to_kernel(DropReason::TunnelBadHeader);
             };
             match datagram.destination {
-                port if underlay.is_vxlan(port) => {
-                    from_vxlan(underlay, &packet, &datagram, start).map(Received::Tunnelled)
-                }
+                port if underlay.is_vxlan(port) => from_vxlan(underlay, &packet, &datagram, start)
+                    .and_then(|inner| addressed(image, &packet, inner)),
                 PORT_SINGLE_HOP | PORT_MULTIHOP
                     if underlay.peer(packet.source).is_some_and(|(_, peer)| peer.has_bfd) =>
                 {
@@ -147,9 +146,17 @@ fn judge(
         }
         // U9
         PROTOCOL_GRE if underlay.has_gre => {
-            from_gre(underlay, &packet, start).map(Received::Tunnelled)
+            from_gre(underlay, &packet, start).and_then(|inner| addressed(image, &packet, inner))
         }
         _ => to_kernel(DropReason::TunnelUnexpected),
+    }
+}
+
+/// A VTEP that should use the anycast address and sends to a host's own may have sent to its siblings too.
+fn addressed(image: &Image, packet: &Packet<'_>, inner: Tunnelled) -> Result<Received, DropReason> {
+    match image.peers.get(usize::from(inner.peer)).and_then(|peer| peer.anycast) {
+        Some(anycast) if anycast != packet.destination => Err(DropReason::TunnelUnexpected),
+        _ => Ok(Received::Tunnelled(inner)),
     }
 }
 
@@ -279,7 +286,7 @@ fn into_bridge(
     let peer = from.0;
     let member = underlay.member(vni, underlay.column(from, inner.mark));
     let member = member.ok_or(DropReason::VtepUnknown)?;
-    let mark = if from.1.is_host { inner.mark } else { Mark::NONE };
+    let mark = if from.1.is_host { inner.mark } else { from.1.mark };
     let class = ClassEntry { mark, ..vni.class(member) };
     Ok(Tunnelled { peer, vni: *vni, class, start, end, ecn })
 }

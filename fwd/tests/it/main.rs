@@ -13,6 +13,7 @@ mod aggregation;
 mod bench;
 mod budgets;
 mod differential;
+mod external;
 mod flapping;
 mod generate;
 mod groups;

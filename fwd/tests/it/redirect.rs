@@ -82,7 +82,7 @@ fn redirected(site: &str, isa: Isa) -> Vec<(usize, u8, u64)> {
             let is_elsewhere =
                 |step: &Step| matches!(step, Step::Source { learning: Learning::Redirected, .. });
             let is_taken = steps.iter().any(|step| matches!(step, Step::Classified { .. }));
-            let was_redirected = is_taken && peer < 2 && Mark(mark) == Mark::REDIRECTED;
+            let was_redirected = is_taken && peer < 2 && Mark(mark).is_redirected();
             assert_eq!(steps.iter().any(is_elsewhere), was_redirected, "{mark} {steps:?}");
             if is_redirected {
                 redirected.push((peer, mark, to - STATION));

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use bridge_model::text::{Quoted, is_keyword};
 use bridge_model::topology::{
-    Ageing, BfdTimers, Bridge, Fragmentation, Host, IpFamily, Route, Tunnel, TunnelDscp,
-    TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, Vtep,
+    Ageing, BfdTimers, Bridge, ControlPlane, Fragmentation, Host, IpFamily, Route, SendsTo, Tunnel,
+    TunnelDscp, TunnelKind, TunnelZone, UdpChecksum, UnderlayLink, Vtep,
 };
 use bridge_model::types::{Name, Vni};
 
@@ -40,6 +40,7 @@ impl From<&Host> for v1::Host {
             |route: &Route| v1::host::Route { to: route.to.to_string(), via: texts(&route.via) };
         Self {
             vtep: texts(host.vtep.addresses()),
+            anycast_vtep: host.anycast_vtep.map(|address| address.to_string()),
             underlay: host.underlay.iter().map(link).collect(),
             routes: host.routes.iter().map(route).collect(),
         }
@@ -67,9 +68,11 @@ pub fn host(path: &str, id: Name, host: &v1::Host) -> Read<Host> {
         links.map(|(index, link)| underlay_link(&format!("{path}.underlay[{index}]"), link));
     let routes = host.routes.iter().enumerate();
     let routes = routes.map(|(index, way)| route(&format!("{path}.routes[{index}]"), way));
+    let anycast = host.anycast_vtep.as_deref().filter(|text| !text.is_empty());
     Ok(Host {
         name: id,
         vtep,
+        anycast_vtep: anycast.map(|text| ip(&format!("{path}.anycast_vtep"), text)).transpose()?,
         underlay: links.collect::<Read<_>>()?,
         routes: routes.collect::<Read<_>>()?,
     })
@@ -225,6 +228,12 @@ impl From<&TunnelZone> for v1::TunnelZone {
                 Fragmentation::Off => Some(v1::tunnel_zone::Fragmentation::Off.into()),
             },
             bfd: zone.bfd.map(Into::into),
+            control_plane: match zone.control_plane {
+                ControlPlane::None => None,
+                ControlPlane::Evpn => Some(v1::tunnel_zone::ControlPlane::Evpn.into()),
+                ControlPlane::Ovsdb => Some(v1::tunnel_zone::ControlPlane::Ovsdb.into()),
+                ControlPlane::Api => Some(v1::tunnel_zone::ControlPlane::Api.into()),
+            },
         }
     }
 }
@@ -272,6 +281,7 @@ pub fn tunnel_zone(path: &str, id: Name, zone: &v1::TunnelZone) -> Read<TunnelZo
         ttl: ttl(&at("ttl"), zone.ttl)?,
         fragmentation: fragmentation(&at("fragmentation"), zone.fragmentation.unwrap_or(0))?,
         bfd: bfd(&at("bfd"), zone.bfd.as_ref())?,
+        control_plane: control_plane(&at("control_plane"), zone.control_plane.unwrap_or(0))?,
     })
 }
 
@@ -287,6 +297,27 @@ fn fragmentation(path: &str, raw: i32) -> Read<Fragmentation> {
         Ok(Sent::Unspecified | Sent::Auto) => Ok(Fragmentation::Auto),
         Ok(Sent::All) => Ok(Fragmentation::All),
         Ok(Sent::Off) => Ok(Fragmentation::Off),
+        Err(_) => Err(bad(path, &format!("{raw} has no meaning here"))),
+    }
+}
+
+fn control_plane(path: &str, raw: i32) -> Read<ControlPlane> {
+    use v1::tunnel_zone::ControlPlane as Sent;
+    match Sent::try_from(raw) {
+        Ok(Sent::Unspecified | Sent::None) => Ok(ControlPlane::None),
+        Ok(Sent::Evpn) => Ok(ControlPlane::Evpn),
+        Ok(Sent::Ovsdb) => Ok(ControlPlane::Ovsdb),
+        Ok(Sent::Api) => Ok(ControlPlane::Api),
+        Err(_) => Err(bad(path, &format!("{raw} has no meaning here"))),
+    }
+}
+
+fn sends_to(path: &str, raw: i32) -> Read<SendsTo> {
+    use v1::tunnel::SendsTo as Sent;
+    match Sent::try_from(raw) {
+        Ok(Sent::Unspecified | Sent::One) => Ok(SendsTo::One),
+        Ok(Sent::All) => Ok(SendsTo::All),
+        Ok(Sent::Anycast) => Ok(SendsTo::Anycast),
         Err(_) => Err(bad(path, &format!("{raw} has no meaning here"))),
     }
 }
@@ -311,6 +342,11 @@ impl From<&Tunnel> for v1::Tunnel {
             remote: tunnel.remote.to_string(),
             bridges: texts(&tunnel.bridges),
             bfd: tunnel.bfd.map(Into::into),
+            sends_to: match tunnel.sends_to {
+                SendsTo::One => None,
+                SendsTo::All => Some(v1::tunnel::SendsTo::All.into()),
+                SendsTo::Anycast => Some(v1::tunnel::SendsTo::Anycast.into()),
+            },
             ingress_replication: tunnel.ingress_replication,
         }
     }
@@ -325,6 +361,7 @@ pub fn tunnel(path: &str, id: Name, tunnel: &v1::Tunnel) -> Read<Tunnel> {
         remote: ip(&at("remote"), &tunnel.remote)?,
         bridges: each(&at("bridges"), &tunnel.bridges, name)?,
         bfd: bfd(&at("bfd"), tunnel.bfd.as_ref())?,
+        sends_to: sends_to(&at("sends_to"), tunnel.sends_to.unwrap_or(0))?,
         ingress_replication: tunnel.ingress_replication,
     })
 }

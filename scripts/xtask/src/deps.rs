@@ -37,6 +37,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "proto",
         ],
     ),
+    ("fabric", &["bridge-model"]),
     ("fwd", &["bridge-model", "wire"]),
     ("dpdk-sys", &[]),
     // Finishes the checksums that senders leave to their NICs.
@@ -72,8 +73,9 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// What the composition root may see.
-const EVERYTHING: [&str; 12] = [
+const EVERYTHING: [&str; 13] = [
     "bridge-model",
+    "fabric",
     "failover",
     "protocols",
     "wire",

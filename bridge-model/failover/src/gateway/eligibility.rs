@@ -22,6 +22,8 @@ pub struct Underlay<'a> {
     pub peers: &'a [Peer<'a>],
     /// Some peer has no BFD or a session that is up. After a restart a peer drops our frames until then.
     pub is_answered: bool,
+    /// Down if the host has a controller, and external VTEPs do not know of the host.
+    pub controller: Link,
 }
 
 /// The other end of a tunnel.
@@ -65,6 +67,10 @@ pub(super) struct Uplink {
     started: Duration,
     has_reached_peer: bool,
     lost_since: Option<Duration>,
+    /// Since when the controller has been down while another gateway could take over.
+    replaceable_since: Option<Duration>,
+    /// The segments on which this host has a trunk.
+    segments: BTreeSet<Name>,
     /// Since when this host has been isolated and no other gateway could use its segment.
     nobody_left_since: Option<Duration>,
     /// The gateways with lower numbers have had their turns to resume.
@@ -83,6 +89,8 @@ impl Uplink {
             started,
             has_reached_peer: false,
             lost_since: None,
+            replaceable_since: None,
+            segments: BTreeSet::new(),
             nobody_left_since: None,
             is_overdue: false,
             hold: None,
@@ -94,11 +102,12 @@ impl Uplink {
 
 impl Gateway {
     pub(super) fn tell_unusable(&mut self, host: Host<'_>) {
+        self.uplink.segments = unusable(host, Link::Down);
         self.tell(Order::Unusable(unusable(host, self.uplink.in_effect)));
     }
 
     pub(super) fn follow_underlay(&mut self, now: Duration, underlay: Underlay<'_>) {
-        let Underlay { carrier, peers, is_answered } = underlay;
+        let Underlay { carrier, peers, is_answered, controller } = underlay;
         self.wait_for_turn(now);
         // That a peer without BFD counts as up proves nothing.
         let are_all_down = !peers.iter().any(|peer| peer.is_up);
@@ -110,15 +119,17 @@ impl Gateway {
         // A lost carrier is far more often this host's own trouble than the death of the host at the other end.
         let is_isolated = (is_certain || carrier == Link::Down)
             && self.is_isolated(telling.map(|peer| peer.name), carrier);
+        let steps_back = self.steps_back(now, controller);
+        let is_answered = is_answered && controller == Link::Up;
         let uplink = &mut self.uplink;
         uplink.lost_since = lost_since;
-        let hold = if is_isolated && is_certain {
+        let hold = if is_isolated && is_certain || steps_back {
             Some(LagHold::Isolated)
         } else {
             uplink.has_reached_peer |= is_answered || now >= uplink.started + Timing::FIRST_PEER;
             (!uplink.has_reached_peer && !peers.is_empty()).then_some(LagHold::Starting)
         };
-        let link = if is_isolated { Link::Down } else { Link::Up };
+        let link = if is_isolated || steps_back { Link::Down } else { Link::Up };
         if std::mem::replace(&mut uplink.found, link) != link {
             self.actions.push(Action::Uplink(link));
         }
@@ -165,6 +176,35 @@ impl Gateway {
         self.uplink.nobody_left_since = since;
     }
 
+    fn goes_on(&self, part @ (gateway, _): &(NodeId, u16)) -> bool {
+        // When all have stepped back for each other, the one with the lowest number resumes.
+        let resumes = self.uplink.in_effect == Link::Down && Some(*gateway) < self.me();
+        self.can_use(part) || resumes && !self.uplink.is_overdue && self.is_alive(*gateway)
+    }
+
+    /// Whether this host leaves its segments to another gateway because its controller is down. Gateways that lose a
+    /// controller together take turns, the highest number first, so that the last one never stops.
+    fn steps_back(&mut self, now: Duration, controller: Link) -> bool {
+        let mut others = BTreeSet::new();
+        if let Some(known) = &self.assignments
+            && controller == Link::Down
+            && self.has_arbiters()
+        {
+            let is_ours = |place: u16| {
+                let name = known.current().segments.keys().nth(place.into());
+                name.is_some_and(|name| self.uplink.segments.contains(name))
+            };
+            let parts = self.other_gateways();
+            let parts = parts.iter().filter(|part| is_ours(part.1) && self.goes_on(part));
+            others.extend(parts.map(|(gateway, _)| *gateway));
+        }
+        let since = (!others.is_empty()).then(|| self.uplink.replaceable_since.unwrap_or(now));
+        self.uplink.replaceable_since = since;
+        let turn = 1 + others.iter().filter(|other| Some(**other) > self.me()).count();
+        let wait = self.timing().underlay_lost() * u32::try_from(turn).unwrap_or(u32::MAX);
+        since.is_some_and(|since| self.uplink.found == Link::Down || now >= since + wait)
+    }
+
     /// Whether the fabric is better left to the other gateways, now that this host has `lost` all its peers.
     pub(super) fn is_isolated<'a>(
         &self,
@@ -175,16 +215,12 @@ impl Gateway {
             // It knows nothing of the others, or does not hear the arbiters either.
             return true;
         }
-        let (parts, me) = (self.other_gateways(), self.me());
-        let goes_on = |part @ (gateway, _): &(NodeId, u16)| {
-            // When all have stepped back for each other, the one with the lowest number resumes.
-            let resumes = self.uplink.in_effect == Link::Down && Some(*gateway) < me;
-            self.can_use(part) || resumes && !self.uplink.is_overdue && self.is_alive(*gateway)
-        };
+        let parts = self.other_gateways();
         let is_gateway =
             |peer: &Name| parts.iter().any(|(gateway, _)| Some(*gateway) == self.member(peer));
         // Gateways that have lost only each other are equally cut off, so all go on.
-        parts.iter().any(goes_on) && (carrier == Link::Down || lost.any(|peer| !is_gateway(peer)))
+        parts.iter().any(|part| self.goes_on(part))
+            && (carrier == Link::Down || lost.any(|peer| !is_gateway(peer)))
     }
 }
 

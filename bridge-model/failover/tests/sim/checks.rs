@@ -76,6 +76,15 @@ fn forwarding_has_returned(world: &mut World) -> Verdict {
             ));
         }
     }
+    let is_forgotten = |host: &usize| world.has(*host, &[Kind::Controller]);
+    let forwards =
+        |host: &&usize| world.hosts[**host].forwards_until.iter().any(|until| *until > world.now);
+    if world.plan.class == Class::NoController
+        && !working.iter().all(is_forgotten)
+        && let Some(host) = working.iter().filter(forwards).find(|host| is_forgotten(host))
+    {
+        return Err(format!("black hole: h{host} forwards without its controller"));
+    }
     if !working.iter().any(|host| world.has_underlay(*host)) {
         return Ok(());
     }
@@ -235,6 +244,8 @@ classes! {
     a_trunk_may_flap_just_after_a_drain: FlapAfterDrain,
     the_trunk_of_the_last_gateway_may_flap: LastGateway,
     one_gateway_goes_on_when_all_have_lost_the_underlay: NoUnderlay,
+    vlans_leave_a_gateway_without_its_controller_unless_it_is_the_last: NoController,
+    a_controller_may_fail_with_any_fault: ControllerAndOther,
     a_host_whose_vlans_were_nobodys_restarts_without_them: Vacancy,
     two_drains_in_a_row_duplicate_nothing: TwoDrains,
     any_two_faults_may_come_at_once: Two,

@@ -190,8 +190,12 @@ impl DataPlane {
         let peers =
             names.iter().map(|(name, is_up)| Peer { name, is_watched: true, is_up: *is_up });
         let is_answered = names.iter().any(|(_, is_up)| *is_up);
-        let underlay =
-            Underlay { carrier: around.underlay, peers: &peers.collect::<Vec<_>>(), is_answered };
+        let underlay = Underlay {
+            carrier: around.underlay,
+            peers: &peers.collect::<Vec<_>>(),
+            is_answered,
+            controller: around.controller,
+        };
         self.handle(io, Event::Underlay(underlay));
         self.peers_down =
             names.into_iter().filter(|(_, is_up)| !is_up).map(|(name, _)| name).collect();

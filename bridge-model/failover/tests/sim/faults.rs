@@ -43,11 +43,13 @@ pub(crate) enum Kind {
     Pruned,
     /// The port reaches the server, and no other trunk.
     Apart,
+    /// Its controller is down.
+    Controller,
 }
 
 use Kind::{
-    Apart, Blackhole, Crash, Dark, Deaf, Drain, Drill, ForcedDrain, Loss, Mute, Partition, Pause,
-    PortDead, PortDeaf, PortMute, Pruned, Stop, Trunk, TrunkDrill,
+    Apart, Blackhole, Controller, Crash, Dark, Deaf, Drain, Drill, ForcedDrain, Loss, Mute,
+    Partition, Pause, PortDead, PortDeaf, PortMute, Pruned, Stop, Trunk, TrunkDrill,
 };
 
 /// The faults for which trunk probes withdraw a trunk.
@@ -117,6 +119,10 @@ pub(crate) enum Class {
     PortsAndOther,
     /// Any two faults other than those of switch ports, on a site with trunk probes.
     ProbedTwo,
+    /// The controller of one gateway fails, or those of two.
+    NoController,
+    /// A controller fails, with any other fault.
+    ControllerAndOther,
 }
 
 impl Class {
@@ -156,6 +162,9 @@ impl Plan {
                 Layout::Stp,
                 Layout::Single,
             ],
+            Class::NoController | Class::ControllerAndOther => {
+                &[Layout::Pair, Layout::Trio, Layout::Mlag]
+            }
             Class::TwoDrains => &[Layout::Trio],
             _ if class.has_probes() => &[Layout::Pair, Layout::Pair, Layout::Trio],
             _ => &[Layout::Pair],
@@ -244,6 +253,14 @@ impl Plan {
             ],
             Class::Two | Class::ProbedTwo => self.several(&[&KINDS, &KINDS], start, random),
             Class::Three => self.several(&[&KINDS, &KINDS, &KINDS], start, random),
+            Class::NoController => {
+                let both = [
+                    lasting(Controller, one, 0),
+                    lasting(Controller, other, random.pick(&[0, self.scaled(500)])),
+                ];
+                both[..random.pick(&[1, 2])].to_vec()
+            }
+            Class::ControllerAndOther => self.several(&[&[Controller], &KINDS], start, random),
             Class::Silent => vec![self.any(&SILENT, start, random)],
             Class::SilentAndQuiet => vec![lasting(random.pick(&SILENT), one, self.scaled(500))],
             Class::Misconfigured => vec![lasting(random.pick(&[Pruned, Apart]), one, 0)],

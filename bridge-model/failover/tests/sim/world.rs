@@ -31,6 +31,7 @@ pub(crate) struct Surroundings {
     pub(crate) gossip: Vec<(Generation, Failed)>,
     pub(crate) trunk: Link,
     pub(crate) underlay: Link,
+    pub(crate) controller: Link,
     /// What BFD says of each peer.
     pub(crate) peers: Vec<(usize, bool)>,
 }
@@ -338,6 +339,7 @@ impl World {
             gossip,
             trunk: link(self.has(host, &[Kind::Trunk])),
             underlay: link(self.has(host, &[Kind::Dark])),
+            controller: link(self.has(host, &[Kind::Controller])),
             peers: peers.map(|peer| (peer, self.bfd(host, peer))).collect(),
         }
     }

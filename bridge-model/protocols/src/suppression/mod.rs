@@ -70,7 +70,7 @@ pub struct Entry {
     pub mac: MacAddr,
     /// Whether that is a router, if the address is one of IPv6 and this is known.
     pub is_router: Option<bool>,
-    /// The site gives it.
+    /// The site or a controller gives it.
     pub is_seeded: bool,
     /// What happens to questions.
     pub state: State,
@@ -165,7 +165,7 @@ impl Cache {
             actions.extend(known.and_then(|known| known.published).map(|_| Action::Flood(old.key)));
         }
         for new in seeds.missing_from(&self.seeds) {
-            if self.entries.contains_key(&new.key) {
+            if self.entries.get(&new.key).is_some_and(|known| !known.is_seeded) {
                 uncount(&mut self.learned, new.key.fid);
             }
             let known = self.entries.entry(new.key).or_insert_with(|| Known::new(new.mac));
@@ -174,6 +174,27 @@ impl Cache {
         }
         self.seeds = seeds;
         actions
+    }
+
+    /// A controller gives an address to a MAC, or takes it back. That counts as a seed, unless the site has one.
+    pub fn bind(&mut self, now: Duration, key: Key, mac: Option<MacAddr>) -> Option<Action> {
+        let is_seeded = self.entries.get(&key).map(|known| known.is_seeded);
+        if self.seeds.contains(key) {
+            return None;
+        }
+        let Some(mac) = mac else {
+            let known = is_seeded?.then(|| self.entries.remove(&key))??;
+            return known.published.map(|_| Action::Flood(key));
+        };
+        match is_seeded {
+            // Some room stays for the end hosts that no controller knows.
+            None if self.entries.len() >= Self::CAPACITY - Self::CAPACITY_OF_DOMAIN => return None,
+            Some(false) => uncount(&mut self.learned, key.fid),
+            None | Some(true) => {}
+        }
+        let known = self.entries.entry(key).or_insert_with(|| Known::new(mac));
+        known.seed(&Seeded { key, mac, is_router: key.ip.is_ipv4().then_some(false) });
+        publish(key, known, now)
     }
 
     /// Lets time pass; to be called about once a second. `ageing` gives the ageing time of a learning

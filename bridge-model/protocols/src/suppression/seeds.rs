@@ -38,6 +38,10 @@ impl Seeds {
         Self(unique.copied().take(Cache::CAPACITY).collect())
     }
 
+    pub(super) fn contains(&self, key: Key) -> bool {
+        self.0.binary_search_by_key(&key, |seed| seed.key).is_ok()
+    }
+
     /// Those that `other` does not have, or has differently.
     pub(super) fn missing_from<'s>(&'s self, other: &'s Self) -> impl Iterator<Item = &'s Seeded> {
         let mut theirs = other.0.iter().peekable();

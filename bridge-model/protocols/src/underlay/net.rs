@@ -66,10 +66,19 @@ impl Link {
 
     /// The address to ask for `next_hop` from: one in its prefix, else any of its family.
     pub(super) fn source_for(&self, next_hop: IpAddr) -> Option<IpAddr> {
+        if matches!(next_hop, IpAddr::V6(v6) if v6.is_unicast_link_local()) {
+            return Some(self.link_local());
+        }
         let mut family =
             self.addresses.iter().filter(|net| net.addr().is_ipv4() == next_hop.is_ipv4());
         let near = family.clone().find(|net| net.contains(&next_hop));
         near.or_else(|| family.next()).map(IpNet::addr)
+    }
+
+    /// The link-local address that follows from the MAC (RFC 4291 appendix A).
+    fn link_local(&self) -> IpAddr {
+        let [a, b, c, d, e, f] = self.mac.octets();
+        IpAddr::from([0xfe, 0x80, 0, 0, 0, 0, 0, 0, a ^ 2, b, c, 0xff, 0xfe, d, e, f])
     }
 }
 

@@ -201,6 +201,7 @@ fn tunnel(index: usize) -> impl Strategy<Value = Tunnel> {
         bridges: bridges.into_iter().map(name).collect(),
         bfd,
         ingress_replication: false,
+        sends_to: bridge_model::topology::SendsTo::One,
     })
 }
 

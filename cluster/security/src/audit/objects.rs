@@ -62,6 +62,8 @@ audited! {
     v1::CaptureRequest, |it| it.ports.iter().filter_map(|name| named("ports", name))
         .chain(it.interfaces.iter().filter_map(|name| named("interfaces", name)))
         .chain(named("bridges", &it.bridge));
+    v1::AttachControllerRequest, |it| named("tunnelZones", &it.zone);
+    v1::UpdateFabricRequest, |_it| ["host".to_owned()];
     v1::CreateTokenRequest, |it| named("tokens", &it.name);
     v1::CreateTokenResponse, |it| named("tokens", &it.name);
     v1::RevokeTokenRequest, |it| named("tokens", &it.name);
@@ -95,6 +97,8 @@ audited! {
     v1::RotateCaResponse;
     v1::SnapshotRequest;
     v1::UndrainHostResponse;
+    v1::UpdateFabricResponse;
+    ReceiverStream<Result<v1::AttachControllerResponse, tonic::Status>>;
     ReceiverStream<Result<v1::CaptureResponse, tonic::Status>>;
     ReceiverStream<Result<v1::SnapshotChunk, tonic::Status>>;
 }

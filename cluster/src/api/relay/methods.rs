@@ -6,6 +6,8 @@ const METHODS: &[&str] = &[
     "/sluice.v1.GatewayCredentials/GetCredentials",
     "/sluice.v1.GatewayEvents/ListEvents",
     "/sluice.v1.GatewayEvents/ListMacHistory",
+    "/sluice.v1.GatewayFabric/GetFabric",
+    "/sluice.v1.GatewayFabric/ListFabricEntries",
     "/sluice.v1.GatewayLags/ListLags",
     "/sluice.v1.GatewayState/GetAccounting",
     "/sluice.v1.GatewayState/GetStatus",

@@ -98,6 +98,8 @@ fn host_state() -> Vec<Route> {
         "/v1/neighbors" => "GatewayState/ListNeighbors"(ListNeighborsRequest) -> ListNeighborsResponse;
         "/v1/peers" => "GatewayState/ListTunnels"(ListTunnelsRequest) -> ListTunnelsResponse;
         "/v1/underlay" => "GatewayState/ListUnderlay"(ListUnderlayRequest) -> ListUnderlayResponse;
+        "/v1/fabric" => "GatewayFabric/GetFabric"(GetFabricRequest) -> FabricStatus;
+        "/v1/fabricEntries" => "GatewayFabric/ListFabricEntries"(ListFabricEntriesRequest) -> ListFabricEntriesResponse;
         "/v1/lagStatus" => "GatewayLags/ListLags"(ListLagsRequest) -> ListLagsResponse;
         "/v1/suppressionEntries" => "GatewaySuppression/ListSuppressionEntries"(ListSuppressionEntriesRequest) -> ListSuppressionEntriesResponse;
         "/v1/events" => "GatewayEvents/ListEvents"(ListEventsRequest) -> ListEventsResponse;

@@ -93,7 +93,7 @@ impl Filter {
 fn port_exists(site: &SiteView, port: &Name) -> Result<(), Failure> {
     let topology = &site.topology;
     let exists = match port.peer() {
-        Some(peer) => topology.tunnels.contains_key(peer) || topology.hosts.contains_key(peer),
+        Some(peer) => site.tunnel(peer).is_some() || topology.hosts.contains_key(peer),
         None => topology.trunks.contains_key(port) || topology.access_ports.contains_key(port),
     };
     if exists {

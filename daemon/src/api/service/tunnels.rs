@@ -87,7 +87,7 @@ impl Sources<'_> {
 
     fn peer(&self, peer: &PeerTable, bridges: &BTreeSet<Name>) -> v1::Peer {
         let topology = &self.site.topology;
-        let tunnel = topology.tunnels.get(&peer.name);
+        let tunnel = self.site.tunnel(peer.name.as_str());
         let object = peers::object(topology, &peer.name);
         let zone = match tunnel {
             Some(tunnel) => Some(&tunnel.zone),

@@ -60,6 +60,11 @@ impl Suppression {
                     let entries = self.cache.entries(now);
                     let _ = reply.send(entries.filter(|it| selection.contains(it.key)).collect());
                 }
+                Request::Bind(bindings) => {
+                    let bind = |(key, mac)| self.cache.bind(now, key, mac);
+                    let actions = bindings.into_iter().filter_map(bind).collect();
+                    self.act(actions);
+                }
                 Request::Flush(selection, reply) => {
                     let before = self.cache.entries(now).len();
                     let actions = self.cache.flush(|key| selection.contains(key));

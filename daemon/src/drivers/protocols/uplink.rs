@@ -49,7 +49,9 @@ impl Uplink {
         });
         // This runs every millisecond, so a healthy turn stops at the first peer and takes no lock.
         let has_started = self.was_answered || table.peers.is_empty();
-        let is_healthy = has_started && !is_dark && !Peer::are_lost(peers.clone());
+        let controller = if keeper.is_controller_down() { Link::Down } else { Link::Up };
+        let is_healthy =
+            has_started && controller == Link::Up && !is_dark && !Peer::are_lost(peers.clone());
         if std::mem::replace(&mut self.is_healthy, is_healthy) && is_healthy && self.hold.is_none()
         {
             return;
@@ -59,6 +61,7 @@ impl Uplink {
             carrier: if is_dark { Link::Down } else { Link::Up },
             peers: &peers.collect::<Vec<_>>(),
             is_answered: machine.peers().any(answers),
+            controller,
         };
         self.was_answered |= underlay.is_answered;
         for action in keeper.handle(Event::Underlay(underlay)) {

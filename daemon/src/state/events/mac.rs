@@ -50,7 +50,7 @@ impl Place {
 pub fn port_object(site: &SiteView, port: &Name) -> ObjectRef {
     let topology = &site.topology;
     match port.peer() {
-        Some(peer) if topology.tunnels.contains_key(peer) => ObjectRef::new(Kind::Tunnel, peer),
+        Some(peer) if site.tunnel(peer).is_some() => ObjectRef::new(Kind::Tunnel, peer),
         Some(peer) => ObjectRef::new(Kind::Host, peer),
         None if topology.trunks.contains_key(port) => ObjectRef::new(Kind::Trunk, port),
         None => ObjectRef::new(Kind::AccessPort, port),

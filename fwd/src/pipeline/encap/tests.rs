@@ -48,6 +48,8 @@ fn peer(
     PeerTable {
         name,
         is_host,
+        is_sibling: false,
+        sends_to: bridge_model::topology::SendsTo::One,
         port,
         local,
         remote,

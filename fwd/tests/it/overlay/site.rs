@@ -201,6 +201,7 @@ fn tunnel(random: &mut Random, index: usize) -> Tunnel {
         bridges,
         bfd: bfd(random),
         ingress_replication: index == 2,
+        sends_to: bridge_model::topology::SendsTo::One,
     }
 }
 

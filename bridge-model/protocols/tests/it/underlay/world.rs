@@ -61,6 +61,8 @@ pub(crate) fn peer(text: &str, local: &str, remote: &str, via: &[(u16, &str)]) -
     PeerTable {
         name: name(text),
         is_host: true,
+        is_sibling: false,
+        sends_to: bridge_model::topology::SendsTo::One,
         port: PortId(0),
         local: ip(local),
         remote: ip(remote),

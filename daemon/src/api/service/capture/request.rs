@@ -131,9 +131,7 @@ fn port(site: &SiteView, text: &str) -> Result<PortSlot, Failure> {
     } else {
         // A name keeps its slot after the port has gone.
         let is_here = |name: &Name| match name.peer() {
-            Some(peer) => {
-                site.topology.hosts.contains_key(peer) || site.topology.tunnels.contains_key(peer)
-            }
+            Some(peer) => site.topology.hosts.contains_key(peer) || site.tunnel(peer).is_some(),
             None => site.ports.iter().any(|port| port.name == *name),
         };
         field::port_name("ports", text).ok().filter(is_here)

@@ -1,0 +1,45 @@
+//! Arguments of `fabric`.
+
+use clap::{Args, Subcommand};
+
+use super::Hosts;
+
+/// Arguments of `fabric`.
+#[derive(Debug, Args)]
+#[command(args_conflicts_with_subcommands = true)]
+pub(crate) struct Fabric {
+    /// What to show in place of the summary.
+    #[command(subcommand)]
+    pub(crate) command: Option<FabricCommand>,
+    /// Which hosts.
+    #[command(flatten)]
+    pub(crate) hosts: Hosts,
+}
+
+/// What `fabric` shows.
+#[derive(Debug, Subcommand)]
+pub(crate) enum FabricCommand {
+    /// List the external VTEPs of each VNI
+    Peers {
+        /// Only this VNI
+        #[arg(long)]
+        vni: Option<u32>,
+        /// Which hosts.
+        #[command(flatten)]
+        hosts: Hosts,
+    },
+    /// List the MACs behind external VTEPs
+    Macs {
+        /// Only this VNI
+        #[arg(long)]
+        vni: Option<u32>,
+        /// List the MACs that this host advertises instead
+        #[arg(long)]
+        local: bool,
+        /// Which hosts.
+        #[command(flatten)]
+        hosts: Hosts,
+    },
+    /// List the underlay routes
+    Routes(Hosts),
+}

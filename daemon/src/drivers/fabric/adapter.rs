@@ -1,0 +1,70 @@
+//! Runs the adapter of a control plane on a thread of its own, and starts it again when it fails.
+
+use std::convert::Infallible;
+use std::sync::Arc;
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use bridge_model::topology::ControlPlane;
+use fabric::Session;
+use tokio::sync::oneshot;
+
+use crate::state::Shared;
+
+/// Between a failure and the next start.
+const RESTART: Duration = Duration::from_secs(1);
+
+/// Runs one session.
+async fn run(
+    source: ControlPlane,
+    _session: Session,
+    _shared: &Shared,
+) -> Result<Infallible, String> {
+    match source {
+        ControlPlane::Evpn => Err("this build has no EVPN adapter".to_owned()),
+        // These two have no adapter.
+        ControlPlane::None | ControlPlane::Api => std::future::pending().await,
+        ControlPlane::Ovsdb => Err("this build has no OVSDB adapter".to_owned()),
+    }
+}
+
+async fn keep_running(source: ControlPlane, shared: &Shared) {
+    let hub = &shared.fabric.hub;
+    while let Some(session) = hub.attach(source) {
+        let Err(why) = run(source, session, shared).await;
+        hub.with(|fabric| fabric.end_session(&why));
+        tokio::time::sleep(RESTART).await;
+    }
+}
+
+/// The thread, until it is dropped.
+pub(super) struct Adapter(Option<(oneshot::Sender<()>, JoinHandle<()>)>);
+
+impl Adapter {
+    pub(super) fn start(source: ControlPlane, shared: Arc<Shared>) -> std::io::Result<Self> {
+        if source == ControlPlane::Api {
+            return Ok(Self(None));
+        }
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
+        let (stop, stopped) = oneshot::channel();
+        let thread = std::thread::Builder::new().name(format!("sluice-{}", source.name()));
+        let thread = thread.spawn(move || {
+            runtime.block_on(async {
+                tokio::select! {
+                    () = keep_running(source, &shared) => {}
+                    _ = stopped => {}
+                }
+            });
+        })?;
+        Ok(Self(Some((stop, thread))))
+    }
+}
+
+impl Drop for Adapter {
+    fn drop(&mut self) {
+        if let Some((stop, thread)) = self.0.take() {
+            drop(stop);
+            let _ = thread.join();
+        }
+    }
+}

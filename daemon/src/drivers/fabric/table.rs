@@ -1,0 +1,94 @@
+//! The MAC table in a controller's terms.
+
+use std::net::IpAddr;
+
+use bridge_model::types::{IndividualMac, MacAddr, Vni};
+use fabric::{Fabric, MacKey, MacTable, Whereabouts};
+use fwd::mac::EntryView;
+use fwd::{Learner, Shared as Outcome};
+
+use super::ports::Ports;
+
+/// Buckets that are walked under one lock.
+const BUCKETS: u64 = 4096;
+/// How often the table is walked, at most, if entries change buckets meanwhile.
+const WALKS: u32 = 3;
+
+/// The learner, and the ports of the image that it has.
+pub(super) struct Table<'a> {
+    pub(super) learner: &'a mut Learner,
+    pub(super) ports: &'a Ports,
+}
+
+/// A search of the whole table for local MACs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Scan {
+    bucket: u64,
+    walks: u32,
+    layout: (u64, u64),
+}
+
+impl Table<'_> {
+    /// Passes on which entries have changed. False if too many have.
+    pub(super) fn pass_changes(&mut self, fabric: &mut Fabric) -> bool {
+        let changes = self.learner.drain_touched();
+        for change in changes.list {
+            if let Some(vni) = self.ports.vnis.get(&change.fid) {
+                fabric.touch((*vni, MacAddr::from_u64(change.mac)));
+            }
+        }
+        !changes.overflowed
+    }
+
+    /// Takes one step, and returns what is left.
+    pub(super) fn scan(&self, mut scan: Scan, fabric: &mut Fabric) -> Option<Scan> {
+        if scan.bucket == 0 {
+            (scan.layout, scan.walks) = (self.learner.layout(), scan.walks + 1);
+        }
+        let local = |entry: &EntryView| {
+            let vni = self.ports.vnis.get(&entry.fid)?;
+            let is_local = self.ports.bridges.get(vni)?.local.contains(&entry.member);
+            is_local.then(|| (*vni, MacAddr::from_u64(entry.mac)))
+        };
+        let (entries, next) =
+            self.learner.entries_in(scan.bucket, BUCKETS, |entry| local(entry).is_some());
+        entries.iter().filter_map(local).for_each(|key| fabric.touch(key));
+        if next.is_none() && (scan.layout == self.learner.layout() || scan.walks == WALKS) {
+            fabric.note_scanned();
+            return None;
+        }
+        Some(Scan { bucket: next.unwrap_or(0), ..scan })
+    }
+}
+
+impl MacTable for Table<'_> {
+    fn locate(&self, (vni, mac): MacKey) -> Whereabouts {
+        let (Some(bridge), Ok(mac)) = (self.ports.bridges.get(&vni), IndividualMac::try_from(mac))
+        else {
+            return Whereabouts::Unknown;
+        };
+        match self.learner.get(bridge.fid, mac) {
+            None => Whereabouts::Unknown,
+            Some(entry) if bridge.local.contains(&entry.member) => Whereabouts::Local,
+            Some(entry) if bridge.external.contains(&entry.member) => Whereabouts::External,
+            Some(_) => Whereabouts::OtherHost,
+        }
+    }
+
+    fn reaches(&self, vni: Vni, vtep: IpAddr) -> bool {
+        self.ports.bridges.get(&vni).is_some_and(|bridge| bridge.vteps.contains_key(&vtep))
+    }
+
+    fn place(&mut self, (vni, mac): MacKey, vtep: IpAddr) -> bool {
+        let outcome = self.ports.bridges.get(&vni).and_then(|bridge| {
+            Some(self.learner.place(bridge.fid, mac.try_into().ok()?, *bridge.vteps.get(&vtep)?))
+        });
+        matches!(outcome, Some(Outcome::Done | Outcome::Static))
+    }
+
+    fn withdraw(&mut self, (vni, mac): MacKey) {
+        if let Some(bridge) = self.ports.bridges.get(&vni) {
+            self.learner.withdraw(bridge.fid, mac.to_u64());
+        }
+    }
+}

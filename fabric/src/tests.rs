@@ -1,0 +1,231 @@
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::{IpAddr, Ipv4Addr};
+use std::sync::Arc;
+use std::time::Duration;
+
+use bridge_model::catalog::condition::Reason;
+use bridge_model::compile::Learned;
+use bridge_model::site;
+use bridge_model::types::{IndividualMac, MacAddr, Vni};
+use proptest::prelude::*;
+
+use super::*;
+
+const SITE: &str = "
+hosts:
+- {name: a, vtep: 10.0.0.1, underlay: [{interface: up, addresses: [10.0.0.1/8]}]}
+- {name: b, vtep: 10.0.0.2}
+tunnelZones: [{name: dc, kind: vxlan, hosts: [a, b], controlPlane: api}]
+bridges: [{name: web, vni: 1}, {name: db}]
+accessPorts: [{name: p, bridge: web, host: a, interface: p}, {name: q, bridge: db, host: a, interface: q}]";
+
+fn vni(raw: u32) -> Vni {
+    Vni::new(raw).unwrap()
+}
+
+fn ip(number: u32) -> IpAddr {
+    Ipv4Addr::from_bits(0x0a00_0000 + number).into()
+}
+
+fn mac(number: u32) -> IndividualMac {
+    MacAddr::from_u64(0x0200_0000_0000 + u64::from(number)).try_into().unwrap()
+}
+
+fn key(number: u32) -> MacKey {
+    (vni(1), mac(number).get())
+}
+
+fn peer(vtep: u32) -> Update {
+    Update::Peer(vni(1), ip(vtep))
+}
+
+fn behind(number: u32, vteps: &[u32]) -> Update {
+    let vteps = vteps.iter().copied().map(ip).collect();
+    Update::Mac(vni(1), mac(number), RemoteMac { vteps, ips: vec![ip(1000 + number % 100)] })
+}
+
+#[derive(Default)]
+struct Table {
+    learned: Arc<Learned>,
+    /// `None` is a local port.
+    entries: BTreeMap<MacKey, Option<IpAddr>>,
+    writes: usize,
+}
+
+impl MacTable for Table {
+    fn locate(&self, key: MacKey) -> Whereabouts {
+        match self.entries.get(&key) {
+            None => Whereabouts::Unknown,
+            Some(None) => Whereabouts::Local,
+            Some(Some(_)) => Whereabouts::External,
+        }
+    }
+
+    fn reaches(&self, _: Vni, vtep: IpAddr) -> bool {
+        self.learned.tunnels.values().any(|tunnel| tunnel.remote == vtep)
+    }
+
+    fn place(&mut self, key: MacKey, vtep: IpAddr) -> bool {
+        self.writes += 1;
+        self.entries.insert(key, Some(vtep));
+        true
+    }
+
+    fn withdraw(&mut self, key: MacKey) {
+        self.writes += 1;
+        if self.locate(key) == Whereabouts::External {
+            self.entries.remove(&key);
+        }
+    }
+}
+
+struct Host {
+    fabric: Fabric,
+    table: Table,
+}
+
+impl Host {
+    fn new(updates: impl IntoIterator<Item = Update>) -> Self {
+        let site = Arc::new(site::parse("site.yaml", SITE).unwrap());
+        let mut fabric = Fabric::new(Zone::of(&site, &"a".parse().unwrap(), |_| None).unwrap());
+        fabric.begin_session();
+        fabric.note_scanned();
+        assert!(fabric.is_down());
+        let mut host = Self { fabric, table: Table::default() };
+        host.tell(updates.into_iter().chain([Update::Synced]));
+        assert!(matches!(host.fabric.events()[..], [Event::Site(_), Event::Synced]));
+        host
+    }
+
+    fn tell(&mut self, updates: impl IntoIterator<Item = Update>) {
+        updates.into_iter().for_each(|update| self.fabric.update(update));
+        let learned = self.fabric.learned();
+        if !Arc::ptr_eq(&learned, &self.table.learned) {
+            self.table.learned = learned;
+            self.fabric.touch_vni(vni(1));
+        }
+        while self.fabric.reconcile(Duration::ZERO, &mut self.table, 7) {}
+    }
+
+    /// A MAC is learned on a local port, or its entry is lost.
+    fn set_local(&mut self, number: u32, is_local: bool) {
+        self.table.entries.remove(&key(number));
+        self.table.entries.extend(is_local.then_some((key(number), None)));
+        self.fabric.touch(key(number));
+        self.tell([]);
+    }
+
+    fn reasons(&self, seconds: u64) -> Vec<Reason> {
+        self.fabric
+            .conditions(Duration::from_secs(seconds))
+            .into_iter()
+            .map(|(reason, _)| reason)
+            .collect()
+    }
+}
+
+#[test]
+fn a_restart_of_the_controller_touches_only_what_has_gone_meanwhile() {
+    let all = |count| (0..count).map(|number| behind(number, &[9])).chain([peer(9)]);
+    let mut host = Host::new(all(1000));
+    host.fabric.end_session("gone");
+    host.fabric.begin_session();
+    host.tell(all(999));
+    assert_eq!((host.table.writes, host.reasons(0)), (1000, vec![Reason::ControllerStale]));
+    host.tell([Update::Synced]);
+    assert_eq!((host.table.writes, host.table.entries.len(), host.reasons(0)), (1001, 999, vec![]));
+}
+
+#[test]
+fn news_takes_a_local_mac_and_old_news_is_a_duplicate() {
+    let mut host = Host::new([peer(8), behind(1, &[8])]);
+    host.set_local(1, true);
+    host.tell([peer(9), behind(1, &[8])]);
+    assert_eq!(host.fabric.events(), [Event::Mac(vni(1), mac(1))]);
+    assert_eq!((host.reasons(9), host.reasons(10)), (vec![], vec![Reason::FabricMacDuplicate]));
+    host.tell([behind(1, &[9])]);
+    assert_eq!(host.fabric.events(), [Event::MacGone(vni(1), mac(1))]);
+    assert_eq!((host.table.entries[&key(1)], host.reasons(10)), (Some(ip(9)), vec![]));
+}
+
+#[test]
+fn multihomed_macs_are_spread_and_leave_a_lost_vtep() {
+    let mut host =
+        Host::new((0..64).map(|number| behind(number, &[8, 9])).chain([peer(8), peer(9)]));
+    let used =
+        |host: &Host| host.table.entries.values().flatten().copied().collect::<BTreeSet<_>>();
+    assert_eq!(used(&host), [ip(8), ip(9)].into());
+    assert_eq!(used(&host), host.fabric.multihomed(vni(1)));
+    host.tell([Update::PeerGone(vni(1), ip(8))]);
+    assert_eq!((used(&host), host.table.entries.len()), ([ip(9)].into(), 64));
+}
+
+#[test]
+fn only_certain_addresses_are_answered_for() {
+    let mut host = Host::new([1, 2, 102].map(|number| behind(number, &[9])));
+    assert_eq!(host.fabric.bindings(vni(1)), [(ip(1001), mac(1).get())].into());
+    host.fabric.end_session("gone");
+    assert_eq!(host.fabric.bindings(vni(1)), Bindings::new());
+}
+
+#[test]
+fn a_vni_is_used_once_a_bridge_has_it_and_not_while_it_is_disputed() {
+    let choose = |raw| [Update::Vni { bridge: "db".parse().unwrap(), vni: Some(vni(raw)) }];
+    let state = |host: &Host| (host.table.learned.tunnels.len(), host.reasons(0));
+    let mut host = Host::new([peer(2), peer(8), Update::Peer(vni(2), ip(9))]);
+    assert_eq!(state(&host), (1, vec![Reason::FabricVniUnknown]));
+    host.tell(choose(2));
+    assert_eq!(state(&host), (2, vec![]));
+    assert!(
+        matches!(&host.fabric.events()[..], [Event::Site(site)] if site.bridges["db"].vni == Some(vni(2)))
+    );
+    host.tell(choose(1));
+    assert_eq!(state(&host), (0, vec![Reason::ControllerProblem, Reason::FabricVniUnknown]));
+}
+
+#[test]
+fn past_a_limit_what_is_in_use_stays() {
+    let route = |number| {
+        Update::Route(ip(number).into(), vec![NextHop { link: "up".to_owned(), address: ip(3) }])
+    };
+    for (update, limit) in [(peer as fn(u32) -> Update, limits::VTEPS), (route, limits::ROUTES)] {
+        let mut host = Host::new((10..).take(limit).map(update));
+        let before = (host.fabric.learned(), host.fabric.counts());
+        assert_eq!(host.reasons(0), []);
+        host.tell([update(9)]);
+        assert_eq!(host.reasons(0), [Reason::FabricLimit]);
+        assert!((host.fabric.learned(), host.fabric.counts()) == before);
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { cases: 64, rng_seed: proptest::test_runner::RngSeed::Fixed(1), ..ProptestConfig::default() })]
+
+    #[test]
+    fn table_and_controller_agree_after_any_history(steps in prop::collection::vec((0..9, 0..3_u32, 8..10_u32), 0..80)) {
+        let (mut host, mut heard) = (Host::new([]), BTreeSet::new());
+        for (kind, number, vtep) in steps.into_iter().chain([(8, 0, 0)]) {
+            match kind {
+                0 => host.tell([peer(vtep)]),
+                1 => host.tell([Update::PeerGone(vni(1), ip(vtep))]),
+                2 => host.tell([behind(number, &[vtep])]),
+                3 => host.tell([Update::MacGone(vni(1), mac(number))]),
+                4 => host.tell([Update::Resync]),
+                5 => host.tell([Update::Synced]),
+                6 | 7 => host.set_local(number, kind == 6),
+                _ => for event in host.fabric.events() {
+                    match event {
+                        Event::Mac(vni, mac) => drop(heard.insert((vni, mac.get()))),
+                        Event::MacGone(vni, mac) => prop_assert!(heard.remove(&(vni, mac.get()))),
+                        Event::Site(_) | Event::Synced => {}
+                    }
+                },
+            }
+        }
+        let told = host.fabric.remote_macs(..).map(|(key, remote, _)| (key, remote.vteps[0]));
+        let usable = told.filter(|(_, vtep)| host.table.reaches(vni(1), *vtep));
+        let mut expected: BTreeMap<_, _> = usable.map(|(key, vtep)| (key, Some(vtep))).collect();
+        expected.extend(heard.into_iter().map(|key| (key, None)));
+        prop_assert_eq!(&host.table.entries, &expected);
+    }
+}
