@@ -28,7 +28,7 @@ const TELLING: usize = 64;
 pub struct Aftermath {
     /// In ticks; 0 while nobody watches.
     period: AtomicU64,
-    /// 0: free. Filled by the control thread alone.
+    /// 0: free. Filled by one thread at a time.
     stations: Box<[AtomicU64]>,
     /// `fingerprint:47 | number of the period:16 | side:1`.
     floods: Box<[AtomicU64]>,

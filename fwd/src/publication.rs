@@ -101,7 +101,13 @@ impl Publisher {
         self.mailboxes.iter().map(|mailbox| Epoch(mailbox.applied.load(Ordering::Acquire)))
     }
 
-    /// Every worker runs the last published image, and no worker will touch an older one again.
+    /// As of the last [`poll`](Self::poll), every worker has returned all images but the last one published. This tells
+    /// images of one epoch apart.
+    pub fn is_current(&self) -> bool {
+        self.mailboxes.iter().all(|mailbox| mailbox.out == 1 && mailbox.waiting.is_none())
+    }
+
+    /// Every worker runs the last published epoch, and no worker will touch an older one again.
     pub fn is_quiescent(&self) -> bool {
         self.applied().all(|epoch| epoch >= self.published)
     }

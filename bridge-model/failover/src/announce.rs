@@ -3,10 +3,11 @@
 //! A new forwarder announces the overlay's MACs to the fabric, and the fabric's MACs to external VTEPs. A host that was
 //! fenced or cut off announces its own VMs through the other gateways, which have forgotten them.
 
+use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
-use bridge_model::compile::{Domain, MemberRoute, Numbering, Place, Tables};
-use bridge_model::topology::{Topology, VlanLink, VlanSet};
+use bridge_model::compile::{Domain, Member, MemberRoute, Numbering, Place, Tables};
+use bridge_model::topology::{LinkKey, Topology, VlanLink, VlanSet};
 use bridge_model::types::{Fid, MemberId, Name};
 
 use crate::Vids;
@@ -60,7 +61,7 @@ impl<'a> Audience<'a> {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Listeners {
     trunks: Vec<MemberId>,
     /// Other hosts know from the cluster who forwards. External VTEPs learn it from frames alone.
@@ -71,7 +72,9 @@ struct Listeners {
 #[derive(Debug)]
 pub struct Plan<'a> {
     site: Site<'a>,
-    gained: BTreeMap<Fid, Listeners>,
+    gained: Vids,
+    /// By fid. They are found when a MAC asks for them, so that VLANs without MACs do not delay the first round.
+    listeners: Vec<OnceCell<Option<Listeners>>>,
     /// The other gateways, by learning domain.
     lost: BTreeMap<Fid, Vec<MemberId>>,
 }
@@ -79,24 +82,9 @@ pub struct Plan<'a> {
 impl<'a> Plan<'a> {
     /// For a round on a site.
     pub fn new(site: Site<'a>, round: &Round) -> Self {
-        let mut plan = Self { site, gained: BTreeMap::new(), lost: BTreeMap::new() };
-        let peer = |name| Place::Peer(Name::of_peer(name));
-        let vteps: Vec<Place> = site.topology.tunnels.keys().map(peer).collect();
-        for (link, fid) in round.gained.iter().flat_map(|(name, vids)| site.links(name, vids)) {
-            // While its trunk is down, a segment is behind another host, which would take the MACs for VMs of this one.
-            let is_here = |member: &MemberId| {
-                let table = site.tables.fids.get(fid.index());
-                let found = table.and_then(|table| table.members.get(member.index()));
-                found.is_some_and(|found| matches!(found.route, MemberRoute::Port { .. }))
-            };
-            let trunks = Place::trunks_of(site.topology, &link.key);
-            let trunks = trunks.chain([Place::segment(&link.key)]);
-            let listeners = plan.gained.entry(fid).or_default();
-            listeners
-                .trunks
-                .extend(trunks.filter_map(|one| site.member(link, &one)).filter(is_here));
-            listeners.vteps = vteps.iter().filter_map(|vtep| site.member(link, vtep)).collect();
-        }
+        let listeners = (0..site.tables.fids.len()).map(|_| OnceCell::new()).collect();
+        let mut plan =
+            Self { site, gained: round.gained.clone(), listeners, lost: BTreeMap::new() };
         for (gateway, vids) in &round.lost {
             let hosts: BTreeSet<&Name> = hosts(site.topology, gateway).collect();
             let hosts: Vec<Place> =
@@ -111,6 +99,37 @@ impl<'a> Plan<'a> {
         plan
     }
 
+    /// `None` if no VLAN of this domain was gained.
+    fn listeners_of(&self, fid: Fid) -> Option<Listeners> {
+        let Site { topology, numbering, tables } = self.site;
+        let (domain @ Domain::Bridge(bridge), _) = numbering.domain_of(fid)? else { return None };
+        let (table, index) = (tables.fids.get(fid.index())?, topology.index());
+        let is_gained = |key: &&LinkKey| {
+            self.gained.get(&key.gateway_bridge).is_some_and(|vids| vids.contains(key.vid))
+        };
+        let mut links = index.links_of_bridge(bridge).filter(is_gained).peekable();
+        links.peek()?;
+        let number = |place| numbering.member_of(domain, &place);
+        // While its trunk is down, a segment is behind another host, which would take the MACs for VMs of this one.
+        let is_here = |member: &Member| matches!(member.route, MemberRoute::Port { .. });
+        let mut trunks = BTreeSet::new();
+        for key in links {
+            let compiled =
+                Place::trunks_of(topology, key).chain([Place::segment(key)]).filter_map(number);
+            trunks
+                .extend(compiled.filter(|one| table.members.get(one.index()).is_some_and(is_here)));
+            // A VLAN that was gained and still has standby entries was gained by them.
+            let standby =
+                table.standby.iter().filter(|one| one.link == *key && is_here(&one.becomes));
+            trunks.extend(standby.map(|one| one.number));
+        }
+        let vteps = index.tunnels_of_bridge(bridge).map(|name| Place::Peer(Name::of_peer(name)));
+        Some(Listeners {
+            trunks: trunks.into_iter().collect(),
+            vteps: vteps.filter_map(number).collect(),
+        })
+    }
+
     /// Whether [`for_gained`](Self::for_gained) can name anybody.
     pub fn has_gained(&self) -> bool {
         !self.gained.is_empty()
@@ -123,7 +142,8 @@ impl<'a> Plan<'a> {
 
     /// Who hears of a MAC behind this bridge port because VIDs were gained.
     pub fn for_gained(&self, fid: Fid, member: MemberId) -> Option<Audience<'_>> {
-        let Listeners { trunks, vteps } = self.gained.get(&fid)?;
+        let Listeners { trunks, vteps } =
+            self.listeners.get(fid.index())?.get_or_init(|| self.listeners_of(fid)).as_ref()?;
         if trunks.contains(&member) {
             return (!vteps.is_empty()).then_some(Audience::Tunnels(vteps));
         }
@@ -191,7 +211,7 @@ vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: blue}}]"
             let vids = topology.linked_vids(&gateway);
             let round = Round { gained: [(gateway, vids)].into(), ..Round::default() };
             let plan = Plan::new(Site { topology, numbering: &numbering, tables }, &round);
-            plan.gained.values().map(|one| one.trunks.len()).sum::<usize>()
+            plan.listeners_of(Fid(1)).unwrap().trunks.len()
         };
         assert_eq!((trunks("gw-a"), trunks("gw-b")), (1, 0));
     }

@@ -108,10 +108,6 @@ impl Timing {
     pub const STALL_MEMORY: Duration = ms(1000);
     /// A starting host waits this long for a peer before it joins shared LAGs all the same.
     pub const FIRST_PEER: Duration = ms(10_000);
-    /// Tables are precomputed once nothing has changed for this long.
-    pub const PRECOMPUTE_AFTER: Duration = ms(300);
-    /// A site that compiles faster than this needs no precomputed tables.
-    pub const PRECOMPUTE_FROM: Duration = ms(5);
     /// The time that the protocol thread takes for one announcement.
     pub const ANNOUNCEMENT_PACE: Duration = Duration::from_micros(100);
     /// Equal frames this close together are duplicates: a busy host is late by less, and end hosts repeat later.
@@ -175,7 +171,7 @@ impl Timing {
         self.grace + self.lease + self.gone
     }
 
-    /// How long a backup that knows of a failure delays its compile, so that one compile covers the takeover too.
+    /// How long a host that knows of a failure delays its compile at most, so that the takeover has the CPU first.
     pub fn takeover_compile(&self) -> Duration {
         self.skew + ms(8)
     }

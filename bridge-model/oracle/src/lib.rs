@@ -27,6 +27,7 @@ mod fdb;
 mod fragment;
 mod groups;
 mod learn;
+mod leases;
 mod outcome;
 mod overlay;
 mod policy;

@@ -135,14 +135,14 @@ impl Site {
                     return None;
                 }
                 let sharing = self.topology.hosts.keys().filter(|host| self.shares(host, &key));
-                let mut hosts = self.holder(&key).into_iter().chain(sharing);
+                let mut hosts = self.receivers(&key).into_iter().chain(sharing);
                 let peers = self.peers();
                 let is_it = |peer: &&Peer<'_>, host| peer.is_host() && peer.name == host;
                 let find =
                     |host| peers.iter().find(|peer| is_it(peer, host) && !self.is_down(peer));
                 hosts.find_map(find).copied()
             }
-            Place::Access(_) | Place::Trunk { .. } => None,
+            Place::Access(_) | Place::Trunk { .. } | Place::Standby(..) => None,
         }
     }
 
@@ -256,9 +256,9 @@ impl Site {
             port.bridge == *bridge && port.admin.is_up() && is_there
         });
         by_access
-            || self
-                .links_to(bridge)
-                .any(|link| self.holder(&link.key) == Some(host) || self.shares(host, &link.key))
+            || self.links_to(bridge).any(|link| {
+                self.receivers(&link.key).contains(&host) || self.shares(host, &link.key)
+            })
     }
 
     /// Whether a bridge has a port on this host, or a trunk of this host carries a VID of it, up or

@@ -26,7 +26,7 @@ impl Site {
                 });
                 policies.extend(trunks.map(|trunk| trunk.mac_policy));
             }
-            Place::Peer(_) => {}
+            Place::Peer(_) | Place::Standby(..) => {}
         }
         policies
     }

@@ -164,6 +164,9 @@ impl Site {
     /// `stp-transparent` one host is elected for all VIDs of the gateway bridge, since spanning tree frames
     /// do not pass between hosts; what its trunks do not carry nobody forwards.
     pub(super) fn holder(&self, key: &LinkKey) -> Option<&Name> {
+        if let Some(hosts) = self.assigned(key) {
+            return hosts.first().copied();
+        }
         let gateway = self.topology.gateway_bridges.get(&key.gateway_bridge)?;
         let of_gateway = self
             .topology
@@ -320,9 +323,8 @@ impl Site {
 
     /// Whether a bridge port is a segment that MACs of a bridge here are reached in by another host.
     pub(super) fn is_distant(&self, bridge: &Name, place: &Place) -> bool {
-        let Place::Segment { gateway_bridge, .. } = place else { return false };
-        let gateway = self.topology.gateway_bridges.get(gateway_bridge);
-        gateway.is_some_and(GatewayBridge::has_segments)
+        let Place::Segment { .. } = place else { return false };
+        self.link_key(place).is_some_and(|key| self.is_one_port(&key))
             && self.bridge(bridge).is_some_and(|bridge| bridge.vni.is_some())
             && self.is_here(bridge)
             && self.peer_at(place).is_some()
@@ -355,6 +357,7 @@ impl Site {
         let binding = match place {
             Place::Access(port) => self.topology.access_ports.get(port)?.binding.as_ref(),
             Place::Trunk { trunk, .. } => self.topology.trunks.get(trunk)?.binding(),
+            Place::Standby(..) => None,
             Place::Peer(_) => return Some(BoundTo::Peer(self.peer_at(place)?.remote)),
             Place::Segment { .. } => return None,
         };
@@ -374,7 +377,7 @@ impl Site {
         if let Some((trunk, (vid, inner_vid))) = topology.trunks.get(port).zip(entry.vid) {
             let gateway_bridge = trunk.gateway_bridge.clone();
             let key = LinkKey { gateway_bridge, vid, inner_vid };
-            if self.gateway_of(trunk)?.has_segments() {
+            if self.is_one_port(&key) {
                 return Some(Place::segment(&key));
             }
             let holder = self.holder(&key)?;

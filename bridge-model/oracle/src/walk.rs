@@ -163,7 +163,7 @@ impl Site {
     fn limits_out(&self, place: &Place) -> Option<((Name, Option<VlanId>), StormControl)> {
         let port = match place {
             Place::Access(port) => port.clone(),
-            Place::Peer(_) => return None,
+            Place::Peer(_) | Place::Standby(..) => return None,
             Place::Trunk { .. } | Place::Segment { .. } => self.trunk_to(place)?.name.clone(),
         };
         let control = self.storm_control(&port)?;
@@ -173,7 +173,7 @@ impl Site {
     /// The VLAN link that leads to a bridge port behind a trunk.
     pub(super) fn link_key(&self, place: &Place) -> Option<LinkKey> {
         match place {
-            Place::Access(_) | Place::Peer(_) => None,
+            Place::Access(_) | Place::Peer(_) | Place::Standby(..) => None,
             Place::Trunk { trunk, vid, inner_vid } => {
                 let gateway_bridge = self.topology.trunks.get(trunk)?.gateway_bridge.clone();
                 Some(LinkKey { gateway_bridge, vid: *vid, inner_vid: *inner_vid })
@@ -188,7 +188,7 @@ impl Site {
     /// The segment that a frame came from, by the number that other hosts know. Without leases there is none
     /// where a spanning tree may have cut it.
     fn segment_of(&self, arrival: &Arrival) -> SegmentId {
-        let is_place = matches!(arrival.place, Place::Segment { .. });
+        let is_place = matches!(arrival.place, Place::Segment { .. }) || self.view.leases.is_some();
         let key = self.link_key(&arrival.place).filter(|_| is_place);
         key.and_then(|key| self.topology.segments().get(&key).copied()).unwrap_or_default()
     }
@@ -237,7 +237,7 @@ impl Site {
                 let port = self.topology.access_ports.get(port);
                 (self.live(port.and_then(|port| port.binding.as_ref())), Vec::new())
             }
-            Place::Peer(_) => return None,
+            Place::Peer(_) | Place::Standby(..) => return None,
             Place::Trunk { vid, inner_vid, .. } | Place::Segment { vid, inner_vid, .. } => {
                 let trunk = self.trunk_to(place)?;
                 let priority = transit.priority();

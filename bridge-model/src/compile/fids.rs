@@ -1,8 +1,11 @@
 //! Learning domains: who is a member, who is flooded to.
 
+mod failover;
+
 use std::collections::{BTreeMap, BTreeSet};
 
-use super::local::{Lease, Local};
+use self::failover::PlannedStandby;
+use super::local::{Lease, Local, LocalTrunk};
 use super::policies::Policies;
 use super::underlay::LocalPeer;
 use super::{
@@ -26,6 +29,7 @@ struct Planned {
     is_flooded_to: bool,
     redirect: Redirect,
     policy: MacPolicy,
+    standby: Option<Box<PlannedStandby>>,
 }
 
 impl Planned {
@@ -40,7 +44,34 @@ impl Planned {
             is_flooded_to: true,
             redirect: Redirect::Never,
             policy: MacPolicy::OPEN,
+            standby: None,
         }
+    }
+
+    /// A VLAN link by a trunk of this host. `group` is the link's split-horizon group.
+    fn by_trunk(local: &Local<'_>, trunk: &LocalTrunk<'_>, key: &LinkKey, group: u16) -> Self {
+        let (interface, push) = (trunk.interface, push_tags(trunk.trunk, key));
+        let mut planned =
+            Self::new(Way::Port { interface, vid: Some(key.vid), push }, &trunk.trunk.name);
+        planned.is_flooded_to = trunk.floods.contains(key.vid);
+        if trunk.gateway.has_segments() || local.rights.is_granted(&key.gateway_bridge) {
+            planned.segment = local.segment_id(key);
+        }
+        if !trunk.gateway.has_segments() && !trunk.gateway.transits() {
+            planned.split_horizon = group;
+        }
+        planned
+    }
+
+    fn member(&self, numbering: &Numbering) -> Option<Member> {
+        let port = numbering.port_id(&self.port)?;
+        let route = match self.way {
+            Way::Port { interface, vid, push } => MemberRoute::Port { interface, port, vid, push },
+            Way::Tunnel { peer, vni } => MemberRoute::Tunnel { peer, vni },
+            Way::None => MemberRoute::Retired,
+        };
+        let Self { split_horizon, segment, redirect, policy, .. } = *self;
+        Some(Member { route, split_horizon, segment, redirect, policy })
     }
 }
 
@@ -49,6 +80,7 @@ impl Planned {
 enum Way {
     Port { interface: InterfaceId, vid: Option<VlanId>, push: PushTags },
     Tunnel { peer: PeerId, vni: Vni },
+    None,
 }
 
 /// Every learning domain of this host with its members, by name.
@@ -73,7 +105,11 @@ impl Plan {
         plan.add_transit(local);
         plan.add_peers(local);
         plan.add_distant_segments(local);
-        plan.set_policies(&Policies::new(local.topology));
+        let policies = Policies::new(local.topology);
+        plan.set_policies(&policies);
+        for (domain, members) in &mut plan.domains {
+            failover::plan(local, &policies, domain, members);
+        }
         plan
     }
 
@@ -116,21 +152,8 @@ impl Plan {
                 let bridge = local.topology.bridges.get(&link.bridge);
                 let bridge_up = bridge.is_some_and(|bridge| bridge.admin.is_up());
                 if bridge_up && trunk.forwards.contains(key.vid) {
-                    let way = Way::Port {
-                        interface: trunk.interface,
-                        vid: Some(key.vid),
-                        push: push_tags(trunk.trunk, key),
-                    };
-                    let port = &trunk.trunk.name;
-                    let mut planned = Planned::new(way, port);
-                    planned.is_flooded_to = trunk.floods.contains(key.vid);
-                    if trunk.gateway.has_segments() || local.rights.is_granted(&key.gateway_bridge)
-                    {
-                        planned.segment = local.segment_id(key);
-                    }
-                    if !trunk.gateway.has_segments() && !trunk.gateway.transits() {
-                        planned.split_horizon = *group;
-                    }
+                    let (port, planned) =
+                        (&trunk.trunk.name, Planned::by_trunk(local, trunk, key, *group));
                     members.insert(trunk_place(trunk.gateway, port, key), planned);
                 }
             }
@@ -291,29 +314,22 @@ fn fid_table(
         policy: MacPolicy::OPEN,
     };
     let mut members = vec![unused];
-    let mut flood = Vec::new();
+    let (mut flood, mut standby) = (Vec::new(), Vec::new());
     let mut tunnel_mtu: Option<u16> = None;
     for (place, planned) in planned {
         let number = numbering.member_of(domain, place);
-        let (Some(member), Some(port)) = (number, numbering.port_id(&planned.port)) else {
+        let (Some(member), Some(found)) = (number, planned.member(numbering)) else {
             continue;
         };
         if members.len() <= member.index() {
             members.resize(member.index() + 1, unused);
         }
-        let route = match planned.way {
-            Way::Port { interface, vid, push } => MemberRoute::Port { interface, port, vid, push },
-            Way::Tunnel { peer, vni } => {
-                let found = local.underlay.peers.get(peer.index());
-                let mtu = found.and_then(LocalPeer::inner_mtu);
-                tunnel_mtu = tunnel_mtu.into_iter().chain(mtu).min();
-                MemberRoute::Tunnel { peer, vni }
-            }
-        };
-        if let Some(slot) = members.get_mut(member.index()) {
-            let Planned { split_horizon, segment, redirect, policy, .. } = *planned;
-            *slot = Member { route, split_horizon, segment, redirect, policy };
+        members[member.index()] = found;
+        if let Way::Tunnel { peer, .. } = planned.way {
+            let mtu = local.underlay.peers.get(peer.index()).and_then(LocalPeer::inner_mtu);
+            tunnel_mtu = tunnel_mtu.into_iter().chain(mtu).min();
         }
+        standby.extend(planned.standby(member, numbering));
         if planned.is_flooded_to {
             flood.push(member);
         }
@@ -329,6 +345,7 @@ fn fid_table(
         tunnel_mtu,
         clamp_mss: bridge.is_some_and(|bridge| bridge.mss_clamp),
         is_transit: matches!(domain, Domain::Transit(..)),
+        standby,
     }
 }
 

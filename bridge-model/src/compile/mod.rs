@@ -16,6 +16,7 @@ mod redirect;
 mod reserved;
 mod rights;
 mod scope;
+mod standby;
 mod tables;
 mod transit;
 mod underlay;
@@ -34,6 +35,7 @@ pub use numbering::{Domain, Location, Numbering, Place, ReroutedSegment};
 pub use passing::{PassingRole, PassingTable};
 pub use redirect::Redirect;
 pub use scope::Scope;
+pub use standby::{FailedOver, Standby};
 pub use tables::{
     Class, Encapsulation, FidTable, InterfaceTable, LagTable, MacLimit, Member, MemberRoute,
     OverLimit, PathTable, PeerTable, PortTable, PushTags, Relay, ReservedAction, ReservedTable,

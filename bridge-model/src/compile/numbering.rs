@@ -68,6 +68,9 @@ pub enum Place {
     },
     /// Another host or a foreign endpoint: the name of its port, [`Name::of_peer`].
     Peer(Name),
+    /// A number that is set aside for a VLAN of this trunk, from a takeover until the next compile. Nothing is learned
+    /// behind it.
+    Standby(Name, VlanId, Option<VlanId>),
 }
 
 impl Place {
@@ -91,7 +94,10 @@ impl Place {
     /// The bridge port; `None` of a segment, which may be reached by another one tomorrow.
     pub fn port(&self) -> Option<&Name> {
         match self {
-            Self::Access(port) | Self::Trunk { trunk: port, .. } | Self::Peer(port) => Some(port),
+            Self::Access(port)
+            | Self::Trunk { trunk: port, .. }
+            | Self::Peer(port)
+            | Self::Standby(port, ..) => Some(port),
             Self::Segment { .. } => None,
         }
     }
@@ -249,9 +255,9 @@ impl Numbering {
         let payload_vid = VlanId::new(fid.0 - first.0).ok();
         let (vid, inner_vid) = match place {
             Place::Access(_) | Place::Peer(_) => (payload_vid, None),
-            Place::Trunk { vid, inner_vid, .. } | Place::Segment { vid, inner_vid, .. } => {
-                (Some(*vid), *inner_vid)
-            }
+            Place::Trunk { vid, inner_vid, .. }
+            | Place::Segment { vid, inner_vid, .. }
+            | Place::Standby(_, vid, inner_vid) => (Some(*vid), *inner_vid),
         };
         let port = place.port().or_else(|| numbered.segments.get(&member))?.clone();
         Some(Location { owner: numbered.domain.owner().clone(), port, vid, inner_vid })
@@ -261,7 +267,7 @@ impl Numbering {
     pub fn segment_of(&self, fid: Fid, member: MemberId) -> Option<&Name> {
         match self.numbered(fid)?.1.places.get(&member)? {
             Place::Segment { gateway_bridge, .. } => Some(gateway_bridge),
-            Place::Access(_) | Place::Trunk { .. } | Place::Peer(_) => None,
+            Place::Access(_) | Place::Trunk { .. } | Place::Peer(_) | Place::Standby(..) => None,
         }
     }
 

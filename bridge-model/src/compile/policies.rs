@@ -42,7 +42,7 @@ impl<'a> Policies<'a> {
                 .filter(|trunk| trunk.gateway_bridge == *gateway_bridge && trunk.allows(*vid))
                 .map(|trunk| trunk.mac_policy)
                 .reduce(MacPolicy::and),
-            Place::Peer(_) => None,
+            Place::Peer(_) | Place::Standby(..) => None,
         }
     }
 }

@@ -59,7 +59,7 @@ impl Scope {
                 Domain::Transit(..) => false,
             },
             Self::GatewayBridge { name, vid: wanted } => match place {
-                Place::Access(_) | Place::Peer(_) => false,
+                Place::Access(_) | Place::Peer(_) | Place::Standby(..) => false,
                 Place::Segment { gateway_bridge, vid, .. } => {
                     gateway_bridge == name && wanted.is_none_or(|wanted| wanted == *vid)
                 }

@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use ipnet::IpNet;
 
-use super::{FloodGroup, FloodGroups, MirrorTable, PassingTable, Redirect};
+use super::{FloodGroup, FloodGroups, MirrorTable, PassingTable, Redirect, Standby};
 use crate::catalog::reason::{DropReason, PuntReason};
 use crate::lacp::GroupConfig;
 use crate::topology::{BfdTimers, Fragmentation, MacPolicy, SendsTo, TunnelDscp, VlanSet};
@@ -289,6 +289,8 @@ pub struct FidTable {
     pub clamp_mss: bool,
     /// Its frames pass from trunk to trunk and meet no bridge: that needs no right to forward.
     pub is_transit: bool,
+    /// What members become in a fail-over. None of it is in force.
+    pub standby: Vec<Standby>,
 }
 
 impl FidTable {

@@ -125,10 +125,9 @@ impl Control {
 
     pub(super) fn try_republish(&mut self, void: &[Scope]) -> Result<(), Failure> {
         let (began, site) = (self.shared.now(), self.shared.site());
-        let precomputed = self.take_precomputed(void);
         let job =
             Job { site: &site.topology, view: &self.view, epoch: self.publisher.next_epoch() };
-        let prepared = precomputed.map_or_else(|| self.compiler.recompile(job, void), Ok)?;
+        let prepared = self.compiler.recompile(job, void)?;
         self.publish(prepared, site.revision, began, None);
         Ok(())
     }

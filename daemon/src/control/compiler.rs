@@ -4,7 +4,6 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
-use std::time::Duration;
 
 use bridge_model::compile::{Compiled, HostView, Numbering, Scope};
 use bridge_model::topology::Topology;
@@ -32,7 +31,7 @@ impl Prepared {
 }
 
 /// Compiles `topology` and builds its image.
-pub(super) fn prepare(
+fn prepare(
     topology: &Arc<Topology>,
     view: HostView,
     mut numbering: Numbering,
@@ -58,9 +57,7 @@ pub(super) struct Compiler {
     shared: Arc<Shared>,
     pub(super) numbering: Numbering,
     pub(super) slots: CounterSlots,
-    pub(super) ticks_per_second: u64,
-    /// How long the last compile took.
-    pub(super) last_duration: Duration,
+    ticks_per_second: u64,
     /// The site that was checked last, until something is published or a number is free again.
     checked: Option<Prepared>,
     /// The bridge ports that were retired when the newest image was published.
@@ -74,8 +71,8 @@ impl Compiler {
         slots: CounterSlots,
         ticks_per_second: u64,
     ) -> Self {
-        let (last_duration, retired) = (Duration::ZERO, BTreeSet::new());
-        Self { shared, numbering, slots, ticks_per_second, last_duration, checked: None, retired }
+        let retired = BTreeSet::new();
+        Self { shared, numbering, slots, ticks_per_second, checked: None, retired }
     }
 
     /// Returns the compiler's notes, if this host can run the site.
@@ -124,8 +121,8 @@ impl Compiler {
         drop(learning);
         let begin = self.shared.now();
         let prepared = prepare(job.site, view, numbering, parts);
-        self.last_duration = self.shared.now().saturating_sub(begin);
-        self.shared.timings.compile.observe(self.last_duration.as_secs_f64());
+        let took = self.shared.now().saturating_sub(begin);
+        self.shared.timings.compile.observe(took.as_secs_f64());
         prepared
     }
 

@@ -1,4 +1,4 @@
-//! The control thread: the only one that changes what workers run.
+//! The control thread: the only one that compiles what workers run.
 //!
 //! Commands come in by a channel; everything else (punted frames, link state, the site file) is polled between them.
 //! Each part owns its state, and `Control` calls the parts in a fixed order, here and in `change`.
@@ -38,7 +38,7 @@ use protocols::lacp::Hold;
 use rtrb::Consumer;
 
 use self::compiler::Compiler;
-use self::failover::FailoverDriver;
+use self::failover::{FailoverDriver, Images};
 pub use self::handle::{AbsentInterface, ControlHandle, Flushed, InterfaceChanges};
 use self::handle::{Command, Install, QUEUE};
 pub use self::hotplug::FirstInterfaces;
@@ -137,11 +137,14 @@ struct Control {
 pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Stopped>>)> {
     let (sender, commands) = mpsc::sync_channel(QUEUE);
     let shared = || Arc::clone(&parts.shared);
+    let images = Images::new(parts.mailboxes, Arc::clone(&parts.leases));
+    let publisher = Publisher::new(shared(), images, parts.workers);
+    let failover = FailoverDriver::start(&parts.shared, parts.leases, &publisher, &parts.protocol)?;
     let control = Control {
         shared: shared(),
         view: parts.view,
         compiler: Compiler::new(shared(), parts.numbering, parts.slots, parts.ticks_per_second),
-        publisher: Publisher::new(shared(), parts.mailboxes, parts.workers),
+        publisher,
         site_file: SiteFile::new(shared(), parts.store, parts.fingerprint),
         protection: parts.protection,
         trunk_probes: TrunkProbes::new(shared(), parts.run, parts.secret),
@@ -153,7 +156,7 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
         transit: parts.transit,
         protocol: parts.protocol,
         housekeeping: Housekeeping::new(shared(), parts.dpdk_log),
-        failover: FailoverDriver::new(&parts.shared, parts.leases),
+        failover,
     };
     let thread = std::thread::Builder::new().name("sluice-control".to_owned());
     let thread = thread.spawn(move || control.run(&commands))?;
@@ -178,7 +181,7 @@ impl Control {
         }
         self.publisher.cancel_replies();
         self.transit.open(&self.shared.interfaces.all(), Duration::MAX);
-        self.failover.precomputed.stop();
+        self.failover.stop();
         self.site_file.copy_due();
         // What the protocols send last goes out with the workers' last frames.
         self.lldp.stop(&self.shared, &self.protocol);
@@ -271,7 +274,6 @@ impl Control {
         self.follow_learner();
         self.follow_workers(now);
         self.follow_announcements();
-        self.precompute(now);
         self.copy_if_due();
         self.follow_interfaces(now);
         self.lldp.tick(now, &self.shared, &self.protocol);

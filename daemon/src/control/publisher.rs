@@ -10,7 +10,9 @@ use bridge_model::replicated::ClusterId;
 use bridge_model::types::{Epoch, Revision};
 use fwd::Image;
 use fwd_worker::{Stopped, WorkerHandle};
+use parking_lot::Mutex;
 
+use super::failover::Images;
 use crate::state::{Shared, SiteView};
 
 /// How long a reply waits for the workers.
@@ -26,7 +28,7 @@ struct Pending {
 
 pub(super) struct Publisher {
     shared: Arc<Shared>,
-    mailboxes: fwd::Publisher,
+    images: Arc<Mutex<Images>>,
     workers: Vec<WorkerHandle>,
     /// The cluster that numbered the revisions.
     cluster: ClusterId,
@@ -39,18 +41,14 @@ pub(super) struct Publisher {
 }
 
 impl Publisher {
-    pub(super) fn new(
-        shared: Arc<Shared>,
-        mailboxes: fwd::Publisher,
-        mut workers: Vec<WorkerHandle>,
-    ) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, images: Images, mut workers: Vec<WorkerHandle>) -> Self {
         shared.tappers.lock().extend(workers.iter_mut().filter_map(WorkerHandle::take_tapper));
         let site = shared.site();
         let revisions = BTreeMap::from([(site.epoch, site.revision)]);
         let cluster = ClusterId::default();
         Self {
             shared,
-            mailboxes,
+            images: Arc::new(Mutex::new(images)),
             workers,
             cluster,
             revisions,
@@ -58,6 +56,10 @@ impl Publisher {
             began: BTreeMap::new(),
             quiesced: false,
         }
+    }
+
+    pub(super) fn images(&self) -> Arc<Mutex<Images>> {
+        Arc::clone(&self.images)
     }
 
     pub(super) fn workers(&self) -> &[WorkerHandle] {
@@ -70,7 +72,7 @@ impl Publisher {
 
     /// The number of the newest image.
     pub(super) fn published(&self) -> Epoch {
-        self.mailboxes.published()
+        self.images.lock().mailboxes.published()
     }
 
     pub(super) fn next_epoch(&self) -> Epoch {
@@ -78,7 +80,7 @@ impl Publisher {
     }
 
     pub(super) fn publish(&mut self, image: &Arc<Image>, began: Duration) {
-        self.mailboxes.publish(image);
+        self.images.lock().publish(image);
         self.began.insert(image.epoch(), began);
         self.quiesced = false;
     }
@@ -136,8 +138,10 @@ impl Publisher {
 
     /// Copies the state of each worker for readers. Returns the oldest image that a worker runs.
     pub(super) fn poll(&mut self) -> Epoch {
-        self.mailboxes.poll();
-        let applied: Vec<Epoch> = self.mailboxes.applied().collect();
+        let mut images = self.images.lock();
+        images.mailboxes.poll();
+        let applied: Vec<Epoch> = images.mailboxes.applied().collect();
+        drop(images);
         for ((handle, view), epoch) in self.workers.iter().zip(&self.shared.workers).zip(&applied) {
             view.observe(&handle.observe());
             view.runs(*epoch, self.revisions.get(epoch).copied().unwrap_or_default());
@@ -147,7 +151,7 @@ impl Publisher {
 
     /// True once for an image: when the last worker has taken it.
     pub(super) fn has_just_quiesced(&mut self) -> bool {
-        let is_new = !self.quiesced && self.mailboxes.is_quiescent();
+        let is_new = !self.quiesced && self.images.lock().mailboxes.is_quiescent();
         self.quiesced |= is_new;
         is_new
     }

@@ -1,4 +1,4 @@
-//! Shares [`failover::gateway::Gateway`] between the heartbeat, control and protocol threads, on the workers' clock.
+//! Shares [`failover::gateway::Gateway`] between the heartbeat, takeover, control and protocol threads, on the workers' clock.
 
 use std::collections::BTreeMap;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -34,6 +34,7 @@ pub struct Keeper {
     trunk_reports: Inbox<probing::Report>,
     /// The heartbeat thread and the control thread.
     threads: OnceLock<(Leases, Thread)>,
+    takeover: OnceLock<Thread>,
 }
 
 impl Keeper {
@@ -50,6 +51,7 @@ impl Keeper {
             digests: Inbox::default(),
             trunk_reports: Inbox::default(),
             threads: OnceLock::new(),
+            takeover: OnceLock::new(),
         }
     }
 
@@ -66,6 +68,24 @@ impl Keeper {
     /// Whether the host has a controller that is down.
     pub fn is_controller_down(&self) -> bool {
         self.is_controller_down.load(Ordering::Relaxed)
+    }
+
+    /// Connects the gateway to the takeover thread.
+    pub fn attach_takeover(&self, thread: Thread) {
+        // Once in the life of a process.
+        let _ = self.takeover.set(thread);
+    }
+
+    /// Has the takeover thread take a turn.
+    pub fn wake_takeover(&self) {
+        if let Some(thread) = self.takeover.get() {
+            thread.unpark();
+        }
+    }
+
+    /// Whether the takeover thread has work.
+    pub fn is_failing_over(&self) -> bool {
+        self.ask(|gateway| gateway.is_failing_over(self.now()))
     }
 
     /// Hands the gateway an event. Returns the actions that are the calling thread's to carry out.
@@ -89,7 +109,10 @@ impl Keeper {
                 (Action::Tell(order), Some((heartbeats, _))) => {
                     heartbeats.tell(Order::Member(order));
                 }
-                (Action::Wake, Some((_, control))) => control.unpark(),
+                (Action::Wake, Some((_, control))) => {
+                    self.wake_takeover();
+                    control.unpark();
+                }
                 (action, _) => rest.push(action),
             }
         }

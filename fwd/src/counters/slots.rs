@@ -6,8 +6,9 @@
 //! at a time than [`CounterLayout::ports`] counts further ports together: [`CounterSlots::exhausted`] tells.
 
 use std::collections::BTreeMap;
+use std::sync::Arc;
 
-use bridge_model::types::Name;
+use bridge_model::types::{Name, SharedMap};
 
 /// The number of a set of port counters, the same in every image and on every worker.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
@@ -66,12 +67,13 @@ pub enum Owner {
     Interface(Name),
 }
 
-/// The control side's register of slots. There is one per process, and every image is built with it.
+/// The control side's register of slots. There is one per process, and every image is built with it. A clone shares
+/// what is large.
 #[derive(Clone, Debug)]
 pub struct CounterSlots {
     layout: CounterLayout,
-    owners: Vec<Owner>,
-    by_owner: BTreeMap<Owner, PortSlot>,
+    owners: Arc<Vec<Owner>>,
+    by_owner: SharedMap<Owner, PortSlot>,
     released: Vec<PortSlot>,
     trunks: BTreeMap<Name, TrunkBlock>,
     exhausted: bool,
@@ -82,8 +84,8 @@ impl CounterSlots {
     pub fn new(layout: CounterLayout) -> Self {
         Self {
             layout,
-            owners: vec![Owner::Unattributed],
-            by_owner: BTreeMap::new(),
+            owners: Arc::new(vec![Owner::Unattributed]),
+            by_owner: SharedMap::new(),
             released: Vec::new(),
             trunks: BTreeMap::new(),
             exhausted: false,
@@ -104,7 +106,7 @@ impl CounterSlots {
             return *slot;
         }
         if let Some(slot) = self.released.pop() {
-            self.owners[slot.index()] = owner.clone();
+            Arc::make_mut(&mut self.owners)[slot.index()] = owner.clone();
             self.by_owner.insert(owner, slot);
             return slot;
         }
@@ -113,9 +115,14 @@ impl CounterSlots {
             self.exhausted = true;
             return PortSlot::UNATTRIBUTED;
         };
-        self.owners.push(owner.clone());
+        Arc::make_mut(&mut self.owners).push(owner.clone());
         self.by_owner.insert(owner, slot);
         slot
+    }
+
+    /// Whether `slot` belongs to this port. That is quicker to tell than to [find](Self::find) the slot.
+    pub(crate) fn is_of_port(&self, slot: PortSlot, port: &Name) -> bool {
+        matches!(self.owners.get(slot.index()), Some(Owner::Port(name)) if name == port)
     }
 
     /// How many more names can get a slot.
@@ -133,7 +140,7 @@ impl CounterSlots {
             !goes
         });
         for slot in &released {
-            self.owners[slot.index()] = Owner::Unattributed;
+            Arc::make_mut(&mut self.owners)[slot.index()] = Owner::Unattributed;
         }
         self.released.extend(&released);
         released

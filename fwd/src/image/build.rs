@@ -1,25 +1,26 @@
-//! Tables in, image out.
+//! Tables in, image out. Of the image before, all is kept or copied that the tables have not changed.
+
+mod interfaces;
 
 use std::collections::BTreeSet;
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{
-    Class, FidTable, InterfaceTable, MacLimit, MemberRoute, OverLimit, PathTable, PushTags, Relay,
-    ReservedTable, TUNNEL_GROUP, Tables, TaggedClasses, TransitClasses, VidClasses,
+    MacLimit, MemberRoute, OverLimit, PathTable, PortTable, Tables, TaggedClasses,
 };
-use bridge_model::topology::MacPolicy;
-use bridge_model::types::{Epoch, InterfaceId, MemberId, Name, PortId, Vni};
-use wire::tunnel::Mark;
+use bridge_model::types::{Epoch, Fid, InterfaceId, PortId};
 
-use super::error::{ImageError, bound, dangling, index, too_many};
+use super::class::uniform;
+use super::domains::Domains;
+use super::error::{ImageError, bound, dangling, too_many};
+use super::exits::Exits;
 use super::flood;
 use super::groups;
 use super::lag::Lags;
 use super::mirror;
 use super::{
-    ClassEntry, ClassTable, ClassWord, FidImage, FidRules, Image, InterfaceImage, MemberImage,
-    MemberRange, NO_TPID, OtherTags, PeerImage, Push, RelayImage, ReservedImage, UnderlayImage,
+    ClassTable, Image, InterfaceImage, MemberImage, PeerImage, ReservedImage, UnderlayImage,
 };
 use crate::counters::{CounterSlots, Owner, PortSlot};
 use crate::live::Live;
@@ -31,6 +32,8 @@ use crate::storm::StormImage;
 pub struct ImageParts<'a> {
     /// Greater than that of any image before.
     pub epoch: Epoch,
+    /// An image of the same learner and register, of which the new one takes what has not changed.
+    pub previous: Option<Arc<Image>>,
     /// The MAC table that workers look up in.
     pub mac: Arc<MacTable>,
     /// The age clocks; the same for every image.
@@ -45,18 +48,33 @@ pub struct ImageParts<'a> {
 
 const MAX_PEERS: usize = 0x7fff;
 const MAX_FIDS: usize = 0x1_0000;
-const MAX_MEMBERS: usize = MemberId::MAX.0 as usize + 1;
+/// So many wasted members never make it worth encoding all domains anew.
+const FREE_WASTE: usize = 256;
+
+/// What an image was built from. Workers do not read it.
+#[derive(Debug)]
+pub(super) struct Source {
+    pub(super) tables: Tables,
+    pub(super) exits: Exits,
+    /// The image's members up to here are those of learning domains.
+    pub(super) members: usize,
+    /// How many of those nothing refers to.
+    pub(super) waste: usize,
+    /// That of the image that it was derived from, and the domains that differ from that one's.
+    parent: Weak<Self>,
+    changed: Vec<Fid>,
+}
 
 struct Builder<'a> {
     tables: &'a Tables,
+    previous: Option<&'a Image>,
+    /// By fid: the domain is encoded anew.
+    is_changed: Vec<bool>,
     ports: Vec<PortFacts>,
-    stacks: Vec<Box<ClassTable>>,
+    exits: Exits,
+    stacks: Vec<Arc<ClassTable>>,
     storms: Vec<StormImage>,
-    members: Vec<MemberImage>,
-    policies: Vec<MacPolicy>,
-    fids: Vec<FidImage>,
-    floods: Vec<u32>,
-    peers: Vec<PeerImage>,
+    domains: Domains,
     lags: Lags,
     live: Arc<Live>,
     ticks_per_second: u64,
@@ -70,10 +88,10 @@ pub(super) struct BuildFacts<'b> {
     pub(super) tables: &'b Tables,
     /// By [`PortId`].
     pub(super) slots: Vec<PortSlot>,
-    /// By fid.
-    pub(super) fids: &'b [FidImage],
-    /// Places of all learning domains, and whatever else is sent to.
-    pub(super) members: &'b mut Vec<MemberImage>,
+    /// The image to take from what has not changed.
+    pub(super) previous: Option<&'b Image>,
+    /// The learning domains. Whatever else is sent to is added to their members.
+    pub(super) domains: &'b mut Domains,
     /// By [`PeerId`](bridge_model::types::PeerId).
     pub(super) peers: &'b [PeerImage],
     /// By [`InterfaceId`].
@@ -93,72 +111,80 @@ struct PortFacts {
 
 impl Image {
     /// Encodes `tables`.
-    pub fn build(tables: &Tables, parts: ImageParts<'_>) -> Result<Self, ImageError> {
+    pub fn build(tables: &Tables, mut parts: ImageParts<'_>) -> Result<Self, ImageError> {
         bound("interfaces", tables.interfaces.len(), MemberImage::MAX_INTERFACES)?;
         bound("learning domains", tables.fids.len(), MAX_FIDS)?;
-        let mut builder = Builder {
-            tables,
-            ports: Vec::with_capacity(tables.ports.len()),
-            stacks: Vec::new(),
-            storms: vec![StormImage::default()],
-            // What an empty range leads to.
-            members: vec![MemberImage::UNUSED],
-            fids: Vec::with_capacity(tables.fids.len()),
-            floods: Vec::new(),
-            policies: Vec::new(),
-            peers: Vec::with_capacity(tables.underlay.peers.len()),
-            live: Arc::clone(&parts.live),
-            lags: Lags::build(tables, parts.live.lags())?,
-            ticks_per_second: parts.ticks_per_second,
-            no_classes: Arc::from(uniform(ClassEntry::NONE)),
+        let is_lean =
+            |image: &Arc<Self>| image.source.waste <= FREE_WASTE + image.source.members / 2;
+        let Some(previous) = parts.previous.take().filter(is_lean) else {
+            return Self::encode(tables, None, &mut parts);
         };
-        builder.ports(parts.slots)?;
-        builder.peers()?;
-        builder.fids()?;
-        for passing in &tables.passing {
-            if let Some(fid) = builder.fids.get_mut(passing.fid.index()) {
-                fid.is_passing = true;
-            }
+        match Self::encode(tables, Some(&previous), &mut parts) {
+            // The tables may fit without the waste.
+            Err(ImageError::TooMany { .. }) => Self::encode(tables, None, &mut parts),
+            image => image,
         }
-        let mut interfaces = tables
-            .interfaces
-            .iter()
-            .map(|interface| builder.interface(interface, parts.slots))
-            .collect::<Result<Box<[_]>, _>>()?;
+    }
+
+    /// The learning domains, ascending, that may differ from those of `other`.
+    pub fn changed_since(&self, other: Option<&Self>) -> Vec<Fid> {
+        if other.is_some_and(|other| Arc::as_ptr(&other.source) == self.source.parent.as_ptr()) {
+            return self.source.changed.clone();
+        }
+        let count = self.fids.len().max(other.map_or(0, |other| other.fids.len()));
+        (0..=u16::MAX).map(Fid).take(count).collect()
+    }
+
+    fn encode(
+        tables: &Tables,
+        previous: Option<&Self>,
+        parts: &mut ImageParts<'_>,
+    ) -> Result<Self, ImageError> {
+        let mut builder = Builder::new(tables, previous, parts)?;
+        let mut changed = builder.changed_fids();
+        builder.ports(&changed, parts.slots)?;
+        let peers = builder.peers()?;
+        builder.fids(&mut changed)?;
+        let mut interfaces = builder.interfaces(parts.slots)?;
         let lag_members = builder.lags.close(&mut interfaces);
         let transits = builder.transits(&mut interfaces, parts.slots)?;
         let (absent, vid_bases) = (builder.absent(), builder.vid_bases());
         let reserved = tables.underlay.reserved.as_ref();
         let reserved = reserved.map(|table| builder.reserved(table)).transpose()?.map(Box::new);
+        let (members, waste) = (builder.domains.members.len(), builder.domains.waste);
         let underlay = UnderlayImage::build(
             &tables.underlay,
             BuildFacts {
                 tables,
                 slots: builder.ports.iter().map(|facts| facts.slot).collect(),
-                fids: &builder.fids,
-                members: &mut builder.members,
-                peers: &builder.peers,
+                previous,
+                domains: &mut builder.domains,
+                peers: &peers,
                 interfaces: &interfaces,
                 reserved,
             },
         )?;
         let (port_limits, storms_of_ports) = (builder.port_limits(), builder.storms_of_ports());
         let mirrors = mirror::build(tables, &interfaces, |at| Some(builder.ports.get(at)?.slot));
+        let Builder { domains, exits, .. } = builder;
+        let parent = previous.map_or_else(Weak::new, |image| Arc::downgrade(&image.source));
+        let source = Source { tables: tables.clone(), exits, members, waste, parent, changed };
         Ok(Self {
+            source: Arc::new(source),
             epoch: parts.epoch,
-            mac: parts.mac,
-            ages: parts.ages,
-            live: parts.live,
+            mac: Arc::clone(&parts.mac),
+            ages: Arc::clone(&parts.ages),
+            live: builder.live,
             interfaces,
             absent,
-            fids: builder.fids.into(),
-            members: builder.members.into(),
-            has_suppression: tables.fids.iter().any(|fid| fid.suppress),
+            has_suppression: domains.fids.iter().any(|fid| fid.suppresses),
+            fids: domains.fids.into(),
+            members: domains.members.into(),
             has_passing: !tables.passing.is_empty(),
             has_flood_extras: flood::has_extras(tables),
-            floods: builder.floods.into(),
-            policies: builder.policies.into(),
-            peers: builder.peers.into(),
+            floods: domains.floods.into(),
+            policies: domains.policies.into(),
+            peers,
             lags: builder.lags.images.into(),
             lag_members,
             transits,
@@ -167,43 +193,90 @@ impl Image {
             storms_of_ports,
             vid_bases,
             storms: builder.storms.into(),
-            fid_rules: tables
-                .fids
-                .iter()
-                .map(|fid| FidRules { ageing: fid.ageing, limit: fid.mac_limit })
-                .collect(),
+            fid_rules: domains.rules.into(),
             port_limits,
             mirrors,
         })
     }
 }
 
-impl Builder<'_> {
-    /// The ports that have VIDs to count for. (An interface with an underlay link reads tags as a trunk
-    /// does, whatever port is on it.)
-    fn trunks(&self) -> BTreeSet<PortId> {
-        let interfaces = self.tables.interfaces.iter().filter(|interface| {
-            matches!(interface.tagged, TaggedClasses::Trunk { .. }) && !has_underlay(interface)
+impl<'a> Builder<'a> {
+    fn new(
+        tables: &'a Tables,
+        previous: Option<&'a Image>,
+        parts: &ImageParts<'_>,
+    ) -> Result<Self, ImageError> {
+        let lags = Lags::build(tables, parts.live.lags())?;
+        let interfaces = tables.interfaces.iter().zip((0..).map(InterfaceId));
+        let interfaces = interfaces.map(|(table, id)| lags.place(id, table.mtu)).collect();
+        let no_classes = previous.map(|image| Arc::clone(&image.absent.classes));
+        Ok(Self {
+            tables,
+            previous,
+            is_changed: Vec::new(),
+            ports: Vec::with_capacity(tables.ports.len()),
+            exits: Exits { interfaces, ..Exits::default() },
+            stacks: Vec::new(),
+            storms: vec![StormImage::default()],
+            domains: Domains::after(previous),
+            live: Arc::clone(&parts.live),
+            lags,
+            ticks_per_second: parts.ticks_per_second,
+            no_classes: no_classes.unwrap_or_else(|| uniform(DropReason::VlanUnknown)),
+        })
+    }
+
+    /// The domains whose tables differ from those of the previous image, ascending.
+    fn changed_fids(&self) -> Vec<Fid> {
+        let before =
+            self.previous.map(|image| image.source.tables.fids.clone()).unwrap_or_default();
+        self.tables.fids.changed(&before).filter_map(|at| u16::try_from(at).ok()).map(Fid).collect()
+    }
+
+    /// The ports that have VIDs to count for, or will after a fail-over, besides those that had them before. (An
+    /// interface with an underlay link reads tags as a trunk does, whatever port is on it.)
+    fn trunks(&self, changed: &[Fid]) -> BTreeSet<PortId> {
+        let links = &self.tables.underlay.links;
+        let interfaces = self.tables.interfaces.iter().enumerate().filter(|(at, interface)| {
+            matches!(interface.tagged, TaggedClasses::Trunk { .. })
+                && links.iter().all(|link| link.interface.index() != *at)
         });
-        let members = self.tables.fids.iter().flat_map(|fid| &fid.members);
+        let fids = changed.iter().filter_map(|fid| self.tables.fids.get(fid.index()));
+        let members =
+            fids.flat_map(|fid| fid.standby.iter().map(|one| &one.becomes).chain(&fid.members));
         let with_vid = members.filter_map(|member| match member.route {
             MemberRoute::Port { port, vid: Some(_), .. } => Some(port),
             _ => None,
         });
-        interfaces.filter_map(|interface| interface.tagged_port).chain(with_vid).collect()
+        interfaces.filter_map(|(_, interface)| interface.tagged_port).chain(with_vid).collect()
     }
 
-    fn ports(&mut self, slots: &mut CounterSlots) -> Result<(), ImageError> {
-        let trunks = self.trunks();
-        for (index, port) in self.tables.ports.iter().enumerate() {
-            let id =
-                u16::try_from(index).map_err(|_| too_many("ports", self.tables.ports.len()))?;
-            let block = if trunks.contains(&PortId(id)) {
-                slots.trunk(&port.name)
-            } else {
-                crate::counters::TrunkBlock::UNATTRIBUTED
-            };
-            let slot = slots.port(Owner::Port(port.name.clone()));
+    fn ports(&mut self, changed: &[Fid], slots: &mut CounterSlots) -> Result<(), ImageError> {
+        bound("ports", self.tables.ports.len(), usize::from(u16::MAX) + 1)?;
+        let mut trunks = self.trunks(changed);
+        let before = self.previous.map_or(&[][..], |image| &image.source.exits.ports);
+        let is_replaced = |(port, (slot, vid_base)): (&PortTable, &(PortSlot, u32))| {
+            *vid_base != 0 && !slots.is_of_port(*slot, &port.name)
+        };
+        if self.tables.ports.iter().zip(before).any(is_replaced) {
+            // Another trunk may have its number, in domains that look the same as before.
+            let all: Vec<Fid> = (0..=u16::MAX).map(Fid).take(self.tables.fids.len()).collect();
+            trunks = self.trunks(&all);
+        }
+        for (port, id) in self.tables.ports.iter().zip((0..=u16::MAX).map(PortId)) {
+            let is_trunk = trunks.contains(&id);
+            let known = before.get(id.index()).copied();
+            let known = known.filter(|(slot, _)| !is_trunk && slots.is_of_port(*slot, &port.name));
+            let (slot, vid_base) = known.unwrap_or_else(|| {
+                let block = if is_trunk {
+                    Some(slots.trunk(&port.name))
+                } else {
+                    slots.find_trunk(&port.name)
+                };
+                let slot = slots.port(Owner::Port(port.name.clone()));
+                (slot, u32::from(block.unwrap_or_default().0) << 12)
+            });
+            self.exits.ports.push((slot, vid_base));
             let (whole, per_vid) = (&port.storm, &port.storm_per_vid);
             let storm = StormImage::new(slot, whole, per_vid, self.ticks_per_second);
             let storm = if storm.is_unlimited() {
@@ -219,7 +292,7 @@ impl Builder<'_> {
                 slot,
                 storm,
                 drops_over_limit: drops_over_limit && slot != PortSlot::UNATTRIBUTED,
-                vid_base: u32::from(block.0) << 12,
+                vid_base,
             });
         }
         Ok(())
@@ -266,316 +339,60 @@ impl Builder<'_> {
         facts.ok_or_else(|| dangling(object(), "port", port))
     }
 
-    fn peers(&mut self) -> Result<(), ImageError> {
+    /// The peers, and then the flood groups.
+    fn peers(&mut self) -> Result<Arc<[PeerImage]>, ImageError> {
         let underlay = &self.tables.underlay;
+        let groups = &underlay.groups.by_vni;
         bound("tunnel peers", underlay.peers.len(), MAX_PEERS)?;
+        bound("tunnel peers and flood groups", underlay.peers.len() + groups.len(), MAX_PEERS)?;
         for peer in &underlay.peers {
+            self.exits.peers.push(self.port(peer.port, || format!("peer {}", peer.name))?.slot);
+        }
+        for ((vni, group), at) in groups.iter().zip((0..=u16::MAX).skip(underlay.peers.len())) {
+            let slot = self.port(group.port, || format!("flood group {}", group.remote))?.slot;
+            self.exits.groups.insert(*vni, (at, slot));
+        }
+        let has_the_same = |image: &&Image| {
+            let Source { tables: Tables { underlay: before, .. }, exits, .. } = &*image.source;
+            (&before.peers, &before.links, &before.groups.by_vni)
+                == (&underlay.peers, &underlay.links, groups)
+                && (&exits.peers, &exits.groups) == (&self.exits.peers, &self.exits.groups)
+        };
+        if let Some(image) = self.previous.filter(has_the_same) {
+            return Ok(Arc::clone(&image.peers));
+        }
+        let (cells, link) =
+            (self.live.underlay(), |path: &PathTable| underlay.links.get(path.link.index()));
+        let peers = underlay.peers.iter().zip(&self.exits.peers).map(|(peer, slot)| {
             let name = || format!("peer {}", peer.name);
-            let slot = self.port(peer.port, name)?.slot;
-            for path in &peer.paths {
-                let link = underlay.links.get(path.link.index());
-                let link = link.ok_or_else(|| dangling(name(), "underlay link", path.link))?;
-                self.check_interface(link.interface, name)?;
+            if let Some(path) = peer.paths.iter().find(|path| link(path).is_none()) {
+                return Err(dangling(name(), "underlay link", path.link));
             }
-            let link = |path: &PathTable| underlay.links.get(path.link.index());
-            let image = PeerImage::build(peer, slot, self.live.underlay(), link);
-            self.peers.push(image.ok_or_else(|| dangling(name(), "address", peer.remote))?);
+            PeerImage::build(peer, *slot, cells, link)
+                .ok_or_else(|| dangling(name(), "address", peer.remote))
+        });
+        let groups = groups.values().zip(&self.exits.groups).map(|(group, (vni, (_, slot)))| {
+            groups::as_peer(underlay, group, *slot, cells)
+                .ok_or_else(|| dangling("a flood list", "flood group", vni))
+        });
+        peers.chain(groups).collect()
+    }
+
+    /// Encodes the domains in `changed`, after adding those whose numbers stand for other ports or interfaces now.
+    fn fids(&mut self, changed: &mut Vec<Fid>) -> Result<(), ImageError> {
+        let before = self.previous.map(|image| &image.source.exits);
+        if let Some(before) = before.filter(|before| !self.exits.extends(before)) {
+            let all = self.tables.fids.iter().zip((0..=u16::MAX).map(Fid));
+            changed.extend(
+                all.filter(|(table, _)| self.exits.differ_for(before, table)).map(|(_, fid)| fid),
+            );
+            changed.sort_unstable();
+            changed.dedup();
         }
-        Ok(())
-    }
-
-    fn interface(
-        &mut self,
-        interface: &InterfaceTable,
-        slots: &mut CounterSlots,
-    ) -> Result<InterfaceImage, ImageError> {
-        let name = || format!("interface {}", interface.name);
-        let facts = |port: Option<PortId>| port.map(|port| self.port(port, name)).transpose();
-        let (untagged_facts, tagged_facts) =
-            (facts(interface.untagged_port)?, facts(interface.tagged_port)?);
-        let lacks_port = untagged_facts.is_none() || tagged_facts.is_none();
-        let unbound = if lacks_port && interface.name != Name::VACANT {
-            slots.port(Owner::Interface(interface.name.clone()))
-        } else {
-            PortSlot::UNATTRIBUTED
-        };
-        let slot = |facts: Option<PortFacts>| facts.map_or(unbound, |facts| facts.slot);
-        let (tpid, classes, other_tags) = match &interface.tagged {
-            TaggedClasses::All(class) => {
-                (NO_TPID, Arc::clone(&self.no_classes), OtherTags::All(self.class(class)?))
-            }
-            TaggedClasses::Trunk { tpid, classes } => {
-                let classes = Arc::from(self.class_table(classes)?);
-                let bad = OtherTags::All(ClassWord::drop(DropReason::BadTpid));
-                (u32::from(tpid.ether_type()), classes, bad)
-            }
-            TaggedClasses::Transparent { base, member } => {
-                let tags = OtherTags::Transparent { base: base.0, member: member.0 };
-                (NO_TPID, Arc::clone(&self.no_classes), tags)
-            }
-            TaggedClasses::Payload => (NO_TPID, Arc::clone(&self.no_classes), OtherTags::Payload),
-        };
-        Ok(InterfaceImage {
-            untagged: self.entry(&interface.untagged)?,
-            tpid,
-            classes,
-            other_tags,
-            untagged_port: slot(untagged_facts),
-            tagged_port: slot(tagged_facts),
-            untagged_storm: untagged_facts.map_or(0, |facts| facts.storm),
-            tagged_storm: tagged_facts.map_or(0, |facts| facts.storm),
-            untagged_drops_over_limit: untagged_facts.is_some_and(|facts| facts.drops_over_limit),
-            tagged_drops_over_limit: tagged_facts.is_some_and(|facts| facts.drops_over_limit),
-            has_underlay: has_underlay(interface),
-            lag_member: 0,
-            transit: 0,
-            is_in_transit: false,
-            reserved: Box::new(self.reserved(&interface.reserved)?),
-        })
-    }
-
-    /// What trunks look like whose data passes on while another host has the right to forward, and their
-    /// numbers among `interfaces`.
-    fn transits(
-        &mut self,
-        interfaces: &mut [InterfaceImage],
-        slots: &mut CounterSlots,
-    ) -> Result<Box<[InterfaceImage]>, ImageError> {
-        let mut transits = Vec::new();
-        for (open, table) in interfaces.iter_mut().zip(&self.tables.interfaces) {
-            let Some(transit) = &table.transit else { continue };
-            let TransitClasses { untagged, tagged } = (**transit).clone();
-            let table = InterfaceTable { untagged, tagged, ..table.clone() };
-            let lag_member = open.lag_member;
-            let face = self.interface(&table, slots)?;
-            transits.push(InterfaceImage { lag_member, is_in_transit: true, ..face });
-            // There are fewer than 0x8000 interfaces.
-            open.transit = u16::try_from(transits.len()).unwrap_or(u16::MAX);
+        self.is_changed = vec![false; changed.last().map_or(0, |last| last.index() + 1)];
+        for fid in &*changed {
+            self.is_changed[fid.index()] = true;
         }
-        Ok(transits.into())
-    }
-
-    fn absent(&self) -> InterfaceImage {
-        let unbound = ClassWord::drop(DropReason::PortUnbound);
-        let action = bridge_model::compile::ReservedAction::Drop(DropReason::PortUnbound);
-        InterfaceImage {
-            untagged: ClassEntry::without(unbound),
-            tpid: NO_TPID,
-            classes: Arc::clone(&self.no_classes),
-            other_tags: OtherTags::All(unbound),
-            untagged_port: PortSlot::UNATTRIBUTED,
-            tagged_port: PortSlot::UNATTRIBUTED,
-            untagged_storm: 0,
-            tagged_storm: 0,
-            untagged_drops_over_limit: false,
-            tagged_drops_over_limit: false,
-            has_underlay: false,
-            lag_member: 0,
-            transit: 0,
-            is_in_transit: false,
-            reserved: Box::new(ReservedImage {
-                link_local: [action; 16],
-                registration: [action; 16],
-                pvst: action,
-                vendor: action,
-                probe: action,
-                relay: Box::default(),
-            }),
-        }
-    }
-
-    fn entry(&mut self, class: &Class) -> Result<ClassEntry, ImageError> {
-        let word = self.class(class)?;
-        let Some(fid) = self.fids.get(word.fid().index()).filter(|_| word.is_forward()) else {
-            return Ok(ClassEntry::without(word));
-        };
-        let member = self.members.get(fid.members.index(word.member()));
-        let member = member.unwrap_or(&MemberImage::UNUSED);
-        // What an interface takes has not come by a tunnel, even if that is the way back.
-        let group = if member.group() == TUNNEL_GROUP { 0 } else { member.group() };
-        let vid_counter = member.vid_counter();
-        let table = self.tables.fids.get(word.fid().index());
-        let table = table.and_then(|fid| fid.members.get(word.member().index()));
-        let mark = table.map_or(Mark::NONE, |member| Mark::from(member.segment));
-        Ok(ClassEntry { word, members: fid.members, vid_counter, group, mark })
-    }
-
-    fn class(&mut self, class: &Class) -> Result<ClassWord, ImageError> {
-        Ok(match class {
-            Class::Forward { fid, member } => {
-                let known = self.tables.fids.get(fid.index());
-                if known.is_none_or(|fid| fid.members.len() <= member.index()) {
-                    return Err(dangling(format!("a class of fid {fid}"), "member", member));
-                }
-                ClassWord::forward(*fid, *member)
-            }
-            Class::Drop(reason) => ClassWord::drop(*reason),
-            Class::Underlay(link) => ClassWord::underlay(*link),
-            Class::Kernel(link) => ClassWord::kernel(*link),
-            Class::Stacked(classes) => {
-                let table = self.class_table(classes)?;
-                self.stacks.push(table);
-                let index = u16::try_from(self.stacks.len() - 1)
-                    .map_err(|_| too_many("stacked VLANs", self.stacks.len()))?;
-                ClassWord::stacked(index)
-            }
-        })
-    }
-
-    /// VID 0 is a priority tag and 4095 is reserved, whatever the tables say.
-    fn class_table(&mut self, classes: &VidClasses) -> Result<Box<ClassTable>, ImageError> {
-        let reserved = ClassEntry::without(ClassWord::drop(DropReason::VlanReserved));
-        let mut table = uniform(reserved);
-        for (entry, class) in table.iter_mut().zip(classes.0.iter()).take(4095).skip(1) {
-            *entry = self.entry(class)?;
-        }
-        table[0] = ClassEntry::without(ClassWord::UNTAGGED);
-        Ok(table)
-    }
-
-    fn reserved(&self, table: &ReservedTable) -> Result<ReservedImage, ImageError> {
-        Ok(ReservedImage {
-            link_local: table.link_local,
-            registration: table.registration,
-            pvst: table.pvst,
-            vendor: table.vendor,
-            probe: table.probe,
-            relay: table.relay.iter().map(|to| self.relay(to)).collect::<Result<_, _>>()?,
-        })
-    }
-
-    fn relay(&self, relay: &Relay) -> Result<RelayImage, ImageError> {
-        self.check_interface(relay.interface, || "a relay".to_owned())?;
-        let facts = self.port(relay.port, || "a relay".to_owned())?;
-        let mut vids = Box::new([0; 64]);
-        for vid in relay.vids.iter() {
-            vids[usize::from(vid.get() / 64) & 63] |= 1 << (vid.get() % 64);
-        }
-        let mtu = self.tables.interfaces[relay.interface.index()].mtu;
-        let count_for = (facts.slot, facts.vid_base);
-        let to = MemberImage::new((relay.interface, mtu), count_for, Push::NONE, 0);
-        Ok(RelayImage { to, lag: self.lags.of(relay.interface).cloned(), vids })
-    }
-
-    fn fids(&mut self) -> Result<(), ImageError> {
-        let mut before: Option<(&FidTable, FidImage)> = None;
-        for fid in &self.tables.fids {
-            // The 4096 domains of a transparent bridge are alike and share what they have.
-            let image = match before {
-                Some((same, image)) if same == fid => image,
-                _ => self.fid(fid)?,
-            };
-            before = Some((fid, image));
-            self.fids.push(image);
-        }
-        Ok(())
-    }
-
-    fn fid(&mut self, fid: &FidTable) -> Result<FidImage, ImageError> {
-        if fid.members.is_empty() {
-            return Ok(FidImage::default());
-        }
-        bound("bridge ports of a learning domain", fid.members.len(), MAX_MEMBERS)?;
-        let end = self.members.len() + fid.members.len();
-        bound("bridge ports of all learning domains", end, MemberRange::FIRST_LIMIT)?;
-        let members = index("members", self.members.len())?;
-        for (number, member) in (0..).map(MemberId).zip(&fid.members) {
-            let image = match member.route {
-                // Number 0 is what numbers out of range are taken for.
-                _ if number == MemberId(0) => MemberImage::UNUSED,
-                MemberRoute::Retired => MemberImage::UNUSED,
-                MemberRoute::Tunnel { peer, vni } => {
-                    let image = self.peers.get(peer.index());
-                    let slot = image.ok_or_else(|| dangling("a member", "peer", peer))?.slot;
-                    let clamps = fid.clamp_mss && fid.tunnel_mtu.is_some();
-                    MemberImage::tunnel(peer.0, vni, slot, member.split_horizon, clamps)
-                        .with_redirect(member.redirect)
-                }
-                MemberRoute::Port { interface, port, vid, push } => {
-                    self.check_interface(interface, || "a member".to_owned())?;
-                    let facts = self.port(port, || "a member".to_owned())?;
-                    let push = match push {
-                        PushTags::None => Push::NONE,
-                        PushTags::One(tpid, vid) => Push::one(tpid, vid),
-                        PushTags::Native(tpid, vid) => Push::native(tpid, vid),
-                        PushTags::Two(tpid, outer, inner) => Push::two(tpid, outer, inner),
-                    };
-                    let mtu = self.tables.interfaces[interface.index()].mtu;
-                    let vid_counter = vid.map_or(0, |vid| facts.vid_base | u32::from(vid.get()));
-                    let count_for = (facts.slot, vid_counter);
-                    let place = self.lags.place(interface, mtu);
-                    let image = MemberImage::new(place, count_for, push, member.split_horizon);
-                    let image = if fid.is_transit { image.in_transit() } else { image };
-                    let image = match member.split_horizon {
-                        0 => image.in_segment(member.segment),
-                        _ => image,
-                    };
-                    if fid.takes_floods(number) { image } else { image.without_floods() }
-                }
-            };
-            if member.policy != MacPolicy::OPEN {
-                self.policies.resize(self.members.len(), MacPolicy::OPEN);
-                self.policies.push(member.policy);
-            }
-            self.members.push(image);
-        }
-        let group = fid.flood_group.map(|group| self.flood_group(group.vni, fid)).transpose()?;
-        let lists = flood::append(fid, members, group, &mut self.floods)?;
-        let over = fid.mac_limit.map_or(OverLimit::Forward, |limit| limit.over);
-        let count = u16::try_from(fid.members.len()).unwrap_or(u16::MAX);
-        Ok(FidImage {
-            members: MemberRange::new(members, count),
-            flood: lists.map(|list| list.first),
-            flood_count: lists.map(|list| list.count),
-            drops_over_limit: over == OverLimit::Drop,
-            suppresses: fid.suppress,
-            is_passing: false,
-            clamp_mtu: fid.tunnel_mtu.filter(|_| fid.clamp_mss).unwrap_or(0),
-        })
-    }
-
-    /// Adds the place of a bridge's flood group, and returns its index. It has no member number, so no MAC is behind it.
-    fn flood_group(&mut self, vni: Vni, fid: &FidTable) -> Result<u32, ImageError> {
-        let underlay = &self.tables.underlay;
-        let missing = || dangling("a flood list", "flood group", vni);
-        let group = underlay.groups.by_vni.get(&vni).ok_or_else(missing)?;
-        let slot = self.port(group.port, || format!("flood group {}", group.remote))?.slot;
-        bound("tunnel peers and flood groups", self.peers.len() + 1, MAX_PEERS)?;
-        let peer = u16::try_from(self.peers.len()).unwrap_or(u16::MAX);
-        let image = groups::as_peer(underlay, group, slot, self.live.underlay());
-        self.peers.push(image.ok_or_else(missing)?);
-        let clamps = fid.clamp_mss && fid.tunnel_mtu.is_some();
-        self.members.push(MemberImage::tunnel(peer, vni, slot, TUNNEL_GROUP, clamps));
-        index("members", self.members.len() - 1)
-    }
-
-    fn check_interface(
-        &self,
-        interface: InterfaceId,
-        object: impl FnOnce() -> String,
-    ) -> Result<(), ImageError> {
-        if interface.index() < self.tables.interfaces.len() {
-            return Ok(());
-        }
-        Err(dangling(object(), "interface", interface))
-    }
-}
-
-/// Some frames of the interface belong to the underlay.
-fn has_underlay(interface: &InterfaceTable) -> bool {
-    let belongs = |class: &Class| matches!(class, Class::Underlay(_) | Class::Kernel(_));
-    let tagged = match &interface.tagged {
-        TaggedClasses::All(class) => belongs(class),
-        TaggedClasses::Trunk { classes, .. } => classes.0.iter().any(belongs),
-        TaggedClasses::Transparent { .. } | TaggedClasses::Payload => false,
-    };
-    tagged || belongs(&interface.untagged)
-}
-
-/// On the heap from the start: 64 KiB are too much for a stack.
-fn uniform(entry: ClassEntry) -> Box<ClassTable> {
-    match vec![entry; 4096].into_boxed_slice().try_into() {
-        Ok(table) => table,
-        Err(_) => unreachable!("the vector above has 4096 elements"),
+        self.domains.update(self.tables, changed, &self.exits)
     }
 }

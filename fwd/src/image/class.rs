@@ -1,8 +1,13 @@
 //! Where a frame belongs, in 32 bits.
 
+use std::sync::Arc;
+
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::types::{Fid, MemberId, UnderlayId};
+use bridge_model::compile::TUNNEL_GROUP;
+use bridge_model::types::{Fid, MemberId, SegmentId, UnderlayId};
 use wire::tunnel::Mark;
+
+use super::MemberImage;
 
 /// `kind:4 | member:12 | fid:16`. Kind 0 is [`ClassKind::Forward`], so that one comparison tells
 /// the common case.
@@ -34,6 +39,18 @@ impl ClassEntry {
     /// A class that leads to no domain.
     pub(crate) const fn without(word: ClassWord) -> Self {
         Self { word, members: MemberRange::EMPTY, vid_counter: 0, group: 0, mark: Mark::NONE }
+    }
+
+    /// The class of frames that an interface takes for `member`.
+    pub(super) fn of_port(
+        word: ClassWord,
+        members: MemberRange,
+        member: &MemberImage,
+        segment: SegmentId,
+    ) -> Self {
+        // They have not come by a tunnel, even if that is the way back.
+        let group = if member.group() == TUNNEL_GROUP { 0 } else { member.group() };
+        Self { word, members, vid_counter: member.vid_counter(), group, mark: Mark::from(segment) }
     }
 
     /// The VID of the place that a frame came in by, 0 for none.
@@ -75,6 +92,18 @@ impl MemberRange {
 
 /// One class for every VID, 0 and 4095 included.
 pub(crate) type ClassTable = [ClassEntry; 4096];
+
+/// A table that drops every VID for this reason, but that VID 0 is a priority tag and 4095 is reserved.
+pub(super) fn uniform(reason: DropReason) -> Arc<ClassTable> {
+    let word = |vid| match vid {
+        0 => ClassWord::UNTAGGED,
+        4095 => ClassWord::drop(DropReason::VlanReserved),
+        _ => ClassWord::drop(reason),
+    };
+    // On the heap from the start: 64 KiB are too much for a stack.
+    let table: Arc<[ClassEntry]> = (0..4096).map(word).map(ClassEntry::without).collect();
+    table.try_into().unwrap_or_else(|_| unreachable!("the slice above has 4096 elements"))
+}
 
 const KIND_SHIFT: u32 = 28;
 const MEMBER_SHIFT: u32 = 16;
@@ -124,6 +153,15 @@ impl ClassWord {
     #[inline]
     pub(crate) const fn is_forward(self) -> bool {
         self.0 >> KIND_SHIFT == 0
+    }
+
+    pub(super) const fn is_stacked(self) -> bool {
+        self.0 >> KIND_SHIFT == 2
+    }
+
+    /// It is [`ClassKind::Underlay`] or [`ClassKind::Kernel`].
+    pub(super) const fn is_of_underlay(self) -> bool {
+        matches!(self.0 >> KIND_SHIFT, 4 | 5)
     }
 
     /// The underlay link that the frame belongs to.

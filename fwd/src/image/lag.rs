@@ -52,7 +52,7 @@ impl LagImage {
 }
 
 /// An interface that takes data only while LACP says so.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct LagMemberImage {
     pub(crate) cell: Arc<LagMember>,
     /// What it looks like meanwhile.

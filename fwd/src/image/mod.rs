@@ -14,13 +14,18 @@
 
 mod build;
 mod class;
+mod domains;
 mod error;
+mod exits;
 mod flood;
 mod groups;
 mod lag;
+mod listing;
 mod member;
 mod mirror;
 mod peer;
+mod rows;
+mod standby;
 mod underlay;
 
 use std::sync::Arc;
@@ -46,9 +51,10 @@ pub(crate) use peer::{Format, PathImage, PeerImage};
 pub(crate) use underlay::{LinkImage, SourceImage, UnderlayImage, VniImage};
 
 /// Everything that workers read, frozen.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub struct Image {
     epoch: Epoch,
+    source: Arc<build::Source>,
     pub(crate) mac: Arc<MacTable>,
     pub(crate) ages: Arc<AgeTable>,
     pub(crate) live: Arc<Live>,
@@ -62,7 +68,7 @@ pub struct Image {
     /// Indices into `members`.
     pub(crate) floods: Box<[u32]>,
     /// The far ends of tunnels, by [`PeerId`](bridge_model::types::PeerId), and then flood groups.
-    pub(crate) peers: Box<[PeerImage]>,
+    pub(crate) peers: Arc<[PeerImage]>,
     /// Aggregations, by what [`MemberImage::as_lag`] says.
     pub(crate) lags: Box<[LagImage]>,
     /// By [`InterfaceImage::lag_member`], less 1.
@@ -77,7 +83,7 @@ pub struct Image {
     pub(crate) has_flood_extras: bool,
     /// What arrives on the underlay.
     pub(crate) underlay: UnderlayImage,
-    pub(crate) stacks: Box<[Box<ClassTable>]>,
+    pub(crate) stacks: Box<[Arc<ClassTable>]>,
     /// Element 0 is "no limit".
     pub(crate) storms: Box<[StormImage]>,
     /// By [`PortSlot`] the index in `storms`: for what is flooded out of a port.
@@ -91,7 +97,7 @@ pub struct Image {
 }
 
 /// What happens to a frame that arrives on an interface.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 #[repr(align(64))]
 pub(crate) struct InterfaceImage {
     /// Untagged frames.
@@ -155,7 +161,7 @@ pub(crate) enum OtherTags {
     Payload,
 }
 
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct ReservedImage {
     pub(crate) link_local: [ReservedAction; 16],
     pub(crate) registration: [ReservedAction; 16],
@@ -166,7 +172,7 @@ pub(crate) struct ReservedImage {
 }
 
 /// A trunk that control frames are passed on to.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct RelayImage {
     /// The trunk as a member that nothing is pushed for; its counter is that of VID 0.
     to: MemberImage,
@@ -196,7 +202,7 @@ pub(crate) enum Flood {
 }
 
 /// A learning domain as the packet path reads it.
-#[derive(Clone, Copy, Debug, Default)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) struct FidImage {
     pub(crate) members: MemberRange,
     /// By [`Flood`]: the first element of that list in `floods`, and its length.
@@ -212,11 +218,13 @@ pub(crate) struct FidImage {
     pub(crate) clamp_mtu: u16,
 }
 
-/// A learning domain as the learner reads it.
-#[derive(Clone, Copy, Debug)]
+/// A learning domain as the control side reads it.
+#[derive(Clone, Copy, Debug, Default)]
 struct FidRules {
     ageing: Duration,
     limit: Option<MacLimit>,
+    /// Frames from tunnels go on to some member that is a tunnel.
+    redirects: bool,
 }
 
 impl Image {
@@ -383,6 +391,11 @@ impl Image {
     /// The ports that have a MAC limit, without those that share [`PortSlot::UNATTRIBUTED`].
     pub fn port_limits(&self) -> &[(PortSlot, MacLimit)] {
         &self.port_limits
+    }
+
+    /// Whether a learning domain is in use.
+    pub fn has_fid(&self, fid: Fid) -> bool {
+        self.fid(fid).members != MemberRange::EMPTY
     }
 
     /// Learning domains that are in use.

@@ -10,46 +10,44 @@
 //! segments that hosts name beside the VNI. Both tables and the rows of an
 //! ordinary host lie in the level 2 cache (4094 VNIs: 128 KiB), and a burst's lookups overlap.
 
-use std::collections::BTreeMap;
+mod bridges;
+
 use std::net::{IpAddr, Ipv6Addr};
 use std::sync::Arc;
 
-use bridge_model::compile::{
-    Encapsulation, PeerTable, Redirect, UnderlayLinkTable, UnderlayTable, VniTable,
-};
+use bridge_model::compile::{Encapsulation, PeerTable, UnderlayLinkTable, UnderlayTable};
 use bridge_model::topology::SendsTo;
-use bridge_model::types::{
-    Fid, InterfaceId, MemberId, PeerId, SegmentId, Tpid, UnderlayId, VlanId, Vni,
-};
+use bridge_model::types::{Fid, InterfaceId, MemberId, SegmentId, Tpid, UnderlayId, VlanId};
 use wire::ethernet::{HEADER_LEN, TAG_LEN};
 use wire::tunnel::Mark;
 
+use self::bridges::{Bridges, segments};
 use super::build::BuildFacts;
 use super::error::dangling;
 use super::groups::GroupsImage;
 use super::peer::is_vxlan_v4;
+use super::rows::Rows;
 use super::{
-    ClassEntry, ClassWord, ImageError, MemberImage, MemberRange, PeerImage, Push, ReservedImage,
+    ClassEntry, ClassWord, FidImage, Image, ImageError, MemberImage, MemberRange, PeerImage, Push,
+    ReservedImage,
 };
 use crate::counters::PortSlot;
 use crate::pipeline::is_reserved;
 use crate::underlay::PeerCell;
 
 /// The ingress side of the underlay.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct UnderlayImage {
     /// By [`UnderlayId`].
     pub(crate) links: Box<[LinkImage]>,
-    /// By [`PeerId`].
+    /// By [`PeerId`](bridge_model::types::PeerId).
     pub(crate) sources: Box<[SourceImage]>,
     /// Our addresses, ascending.
     local: Box<[IpAddr]>,
     by_v4: Index<u32>,
     by_v6: Index<u128>,
     vnis: Box<[VniImage]>,
-    /// Rows of member numbers, one after the other: by peer, for frames without a segment and then for those
-    /// of each; 0 is no member.
-    members: Box<[MemberId]>,
+    rows: Rows,
     /// The mark of a frame says more than its member: trunks of this host are places of their own in a segment, or one has
     /// failed, and only frames from no segment are redirected.
     pub(crate) asks_for_segments: bool,
@@ -63,7 +61,7 @@ pub(crate) struct UnderlayImage {
     pub(crate) has_gre: bool,
     /// What happens to reserved destinations inside tunnels.
     pub(crate) reserved: Option<Box<ReservedImage>>,
-    pub(crate) groups: Box<GroupsImage>,
+    pub(crate) groups: Arc<GroupsImage>,
 }
 
 /// A link as frames come in by it.
@@ -96,7 +94,7 @@ impl LinkImage {
 }
 
 /// A peer as frames come in from it.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) struct SourceImage {
     pub(crate) cell: Arc<PeerCell>,
     /// Our address as its octets lie in a packet, in little-endian words. Of IPv4 all is in the first:
@@ -124,7 +122,7 @@ const _: () = assert!(size_of::<SourceImage>() <= 32, "two to a cache line");
 pub(crate) struct VniImage {
     /// `flags:8 | VNI:24`; 0 is an empty place.
     key: u32,
-    /// Its first element in [`UnderlayImage::members`].
+    /// Its first element in [`UnderlayImage::rows`].
     row: u32,
     pub(crate) range: MemberRange,
     pub(crate) fid: Fid,
@@ -177,8 +175,7 @@ impl VniImage {
 impl UnderlayImage {
     /// Encodes `table`. Places for kernel interfaces and for links are added to the members.
     pub(super) fn build(table: &UnderlayTable, facts: BuildFacts<'_>) -> Result<Self, ImageError> {
-        let BuildFacts { tables, slots, fids, members: places, peers, interfaces, reserved } =
-            facts;
+        let BuildFacts { tables, slots, previous, domains, peers, interfaces, reserved } = facts;
         let slot = |port: bridge_model::types::PortId| {
             let slot = slots.get(port.index()).copied();
             slot.ok_or_else(|| dangling("the underlay", "port", port))
@@ -191,7 +188,14 @@ impl UnderlayImage {
                 limit: usize::from(u16::MAX),
             })?;
             let id = UnderlayId(number);
-            links.push(link_image(id, link, slot(link.port)?, tables, interfaces, places)?);
+            links.push(link_image(
+                id,
+                link,
+                slot(link.port)?,
+                tables,
+                interfaces,
+                &mut domains.members,
+            )?);
         }
         let sources =
             table.peers.iter().zip(peers).map(|(peer, image)| source(peer, image)).collect();
@@ -204,31 +208,20 @@ impl UnderlayImage {
             IpAddr::V4(_) => None,
             IpAddr::V6(address) => Some((address.to_bits(), peer)),
         });
-        let segments = table.vnis.values().filter_map(|vni| vni.segments.keys().last());
-        let segments = segments.max().map_or(0, |last| last.0);
-        // A column has 16 bits. Beyond it stations of a segment are those of the host that names it.
-        let rows = usize::from(u16::MAX) / table.peers.len().max(1);
-        let segments = segments.min(u8::try_from(rows.saturating_sub(1)).unwrap_or(u8::MAX));
-        let mut rows = Rows { peers: table.peers.len(), segments, ..Rows::default() };
-        let vnis = table
-            .vnis
-            .iter()
-            .map(|(vni, bridge)| {
-                let row = rows.row(*vni, bridge)?;
-                let fid = fids.get(bridge.fid.index());
-                let fid = fid.ok_or_else(|| dangling(format!("VNI {vni}"), "fid", bridge.fid))?;
-                Ok(VniImage {
-                    key: vni.get()
-                        | if bridge.transparent { TRANSPARENT } else { 0 }
-                        | if bridge.dot1q_tunnel { DOT1Q_TUNNEL } else { 0 }
-                        | if bridge.is_up { UP } else { 0 },
-                    row,
-                    range: fid.members,
-                    fid: bridge.fid,
-                    clamp_mtu: fid.clamp_mtu,
-                })
-            })
-            .collect::<Result<Vec<_>, ImageError>>()?;
+        let updated = previous.map(|image| Bridges::updated(image, table)).transpose()?.flatten();
+        let Bridges { mut vnis, rows, segments } =
+            updated.map_or_else(|| Bridges::new(table), Ok)?;
+        for vni in vnis.iter_mut().filter(|place| place.key != 0) {
+            let missing = || dangling(format!("VNI {}", vni.key & VNI), "fid", vni.fid);
+            let FidImage { members, clamp_mtu, .. } =
+                *domains.fids.get(vni.fid.index()).ok_or_else(missing)?;
+            (vni.range, vni.clamp_mtu) = (members, clamp_mtu);
+        }
+        let groups =
+            match previous.filter(|image| image.source.tables.underlay.groups == table.groups) {
+                Some(image) => Arc::clone(&image.underlay.groups),
+                None => Arc::new(GroupsImage::new(&table.groups)),
+            };
         let mut local = table.local.clone();
         local.sort_unstable();
         let mut vxlan_ports = table.vxlan_ports.clone();
@@ -239,17 +232,33 @@ impl UnderlayImage {
             local: local.into(),
             by_v4: Index::new(v4.collect()),
             by_v6: Index::new(v6.collect()),
-            vnis: hashed(vnis),
-            members: rows.members.into(),
+            vnis,
+            rows,
             asks_for_segments: tables.interfaces.iter().any(|one| one.transit.is_some())
-                || places.iter().any(|place| place.redirect() != Redirect::Never),
+                || domains.rules.iter().any(|fid| fid.redirects),
             segments,
             vxlan_ports: vxlan_ports.into(),
             has_vxlan_v4: table.peers.iter().any(is_vxlan_v4),
             has_gre: table.peers.iter().any(|peer| peer.encapsulation == Encapsulation::Gre),
             reserved,
-            groups: Box::new(GroupsImage::new(&table.groups)),
+            groups,
         })
+    }
+
+    /// Its part of [`Image::listing`].
+    pub(super) fn list(&self, image: &Image, lines: &mut Vec<String>) {
+        let table = &image.source.tables.underlay;
+        let count = self.vnis.iter().filter(|place| place.key != 0).count();
+        lines.push(format!("{count} VNIs, {:?}", self.groups));
+        for vni in table.vnis.keys().filter_map(|vni| self.vni(vni.get())) {
+            let marks = (0..=segments(table, table.vnis.values())).map(SegmentId).map(Mark::from);
+            let columns = marks
+                .flat_map(|mark| (0..).zip(&self.sources).map(move |peer| self.column(peer, mark)));
+            let row: Vec<_> = columns.map(|column| self.member(vni, column)).collect();
+            let is_stale = vni.range != image.fid(vni.fid).members;
+            let rest = VniImage { row: 0, range: MemberRange::EMPTY, ..*vni };
+            lines.push(format!("{rest:?} {row:?}, stale: {is_stale}"));
+        }
     }
 
     /// The link of a class; `None` if the image has no such link.
@@ -329,7 +338,7 @@ impl UnderlayImage {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     pub(crate) fn member(&self, vni: &VniImage, column: u16) -> Option<MemberId> {
-        let member = *self.members.get(vni.row as usize + usize::from(column))?;
+        let member = self.rows.get(vni.row as usize + usize::from(column))?;
         (member != MemberId(0)).then_some(member)
     }
 }
@@ -349,20 +358,8 @@ fn places(count: usize) -> usize {
     (count * 2).next_power_of_two().max(2)
 }
 
-fn hashed(entries: Vec<VniImage>) -> Box<[VniImage]> {
-    let mut table = vec![VniImage::EMPTY; places(entries.len())].into_boxed_slice();
-    for entry in entries {
-        let mut at = place(u64::from(entry.key & VNI), table.len());
-        while table[at].key != 0 {
-            at = (at + 1) & (table.len() - 1);
-        }
-        table[at] = entry;
-    }
-    table
-}
-
 /// Peers by their address.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 struct Index<A> {
     /// Address and number of the peer, or [`NO_PEER`].
     places: Box<[(A, u16)]>,
@@ -415,43 +412,6 @@ impl Address for u128 {
         {
             self as u64 ^ ((self >> 64) as u64).wrapping_mul(0xd6e8_feb8_6659_fd93)
         }
-    }
-}
-
-/// Rows of members by segment and peer. Equal ones are kept once.
-#[derive(Default)]
-struct Rows {
-    peers: usize,
-    segments: u8,
-    members: Vec<MemberId>,
-    known: BTreeMap<Vec<MemberId>, u32>,
-}
-
-impl Rows {
-    fn row(&mut self, vni: Vni, bridge: &VniTable) -> Result<u32, ImageError> {
-        let mut row = vec![MemberId(0); self.peers];
-        for (peer, member) in &bridge.members {
-            let place = row.get_mut(peer.index());
-            *place.ok_or_else(|| dangling(format!("VNI {vni}"), "peer", peer))? = *member;
-        }
-        let alone = row.clone();
-        for segment in (1..=self.segments).map(SegmentId) {
-            let segment = bridge.segments.get(&segment);
-            let of_segment = |peer| segment.and_then(|segment| segment.member_of(peer));
-            let marked = (0..).map(PeerId).zip(&alone);
-            row.extend(marked.map(|(peer, member)| of_segment(peer).unwrap_or(*member)));
-        }
-        if let Some(known) = self.known.get(&row) {
-            return Ok(*known);
-        }
-        let first = u32::try_from(self.members.len()).map_err(|_| ImageError::TooMany {
-            what: "pairs of bridge and peer",
-            count: self.members.len(),
-            limit: u32::MAX as usize,
-        })?;
-        self.members.extend(&row);
-        self.known.insert(row, first);
-        Ok(first)
     }
 }
 

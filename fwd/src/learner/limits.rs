@@ -28,23 +28,23 @@ pub(super) struct Limits {
 }
 
 impl Limits {
-    pub(super) fn install(&mut self, image: &Image, live: &Live) {
-        let fids: BTreeMap<Fid, u64> = image
-            .fids()
-            .filter_map(|fid| Some((fid, u64::from(image.fid_limit(fid)?.entries))))
-            .collect();
+    pub(super) fn install(&mut self, image: &Image, changed: &[Fid], live: &Live) {
+        for &fid in changed {
+            if let Some(limit) = image.fid_limit(fid) {
+                self.fids.insert(fid, u64::from(limit.entries));
+            } else if self.fids.remove(&fid).is_some() {
+                live.set_fid(fid, false);
+            }
+        }
         let ports: BTreeMap<PortSlot, u64> = image
             .port_limits()
             .iter()
             .map(|(slot, limit)| (*slot, u64::from(limit.entries)))
             .collect();
-        for fid in self.fids.keys().filter(|fid| !fids.contains_key(fid)) {
-            live.set_fid(*fid, false);
-        }
         for slot in self.ports.keys().filter(|slot| !ports.contains_key(slot)) {
             live.set_port(*slot, false, self.paused.contains_key(slot));
         }
-        (self.fids, self.ports) = (fids, ports);
+        self.ports = ports;
     }
 
     /// Whether one more station may be learned. Workers look at flags that are as old as the last

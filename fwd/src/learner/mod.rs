@@ -20,7 +20,7 @@ mod journal;
 mod limits;
 mod retired;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -124,6 +124,9 @@ pub struct Learner {
     rings: Vec<Consumer<LearnEvent>>,
     image: Option<Arc<Image>>,
     statics: BTreeMap<(Fid, u64), MemberId>,
+    /// The same as they were compiled, and those of them that found no place in the table.
+    wanted: StaticMacs,
+    unplaced: BTreeSet<(Fid, IndividualMac)>,
     limits: Limits,
     retired: Retired,
     journal: Journal,
@@ -149,6 +152,8 @@ impl Learner {
             rings: Vec::new(),
             image: None,
             statics: BTreeMap::new(),
+            wanted: StaticMacs::new(),
+            unplaced: BTreeSet::new(),
             limits: Limits::default(),
             retired: Retired::default(),
             journal: Journal::default(),
@@ -182,6 +187,7 @@ impl Learner {
     ) -> ImageParts<'s> {
         ImageParts {
             epoch,
+            previous: self.image.clone(),
             mac: Arc::clone(self.writer.table()),
             ages: self.clock.table(),
             live: Arc::clone(&self.live),
@@ -199,30 +205,22 @@ impl Learner {
         now: Duration,
     ) -> Vec<((Fid, MemberId, IndividualMac), Refusal)> {
         self.recorder.advance(now);
-        if let Some(old) = &self.image {
-            for fid in old.fids() {
-                self.clock.set_ageing(fid, None, now);
-                for (member, _) in old.members(fid) {
-                    if image.port_of(fid, member).is_none() {
-                        let entries = self.writer.learned_by_member(fid, member);
-                        self.recorder.flushed(fid, member, entries);
-                        // What is still in the table of it counts for no port any more.
-                        let nobody = PortId(PortSlot::UNATTRIBUTED.0);
-                        self.writer.assign_port(fid, member, nobody);
-                    }
-                }
+        let changed = image.changed_since(self.image.as_deref());
+        for &fid in &changed {
+            let before = self.image.iter().flat_map(|old| old.members(fid));
+            for (member, _) in before.filter(|(member, _)| image.port_of(fid, *member).is_none()) {
+                self.recorder.flushed(fid, member, self.writer.learned_by_member(fid, member));
+                // What is still in the table of it counts for no port any more.
+                self.writer.assign_port(fid, member, PortId(PortSlot::UNATTRIBUTED.0));
             }
-        }
-        self.shortest_ageing = Duration::MAX;
-        for fid in image.fids() {
-            let ageing = image.ageing(fid);
-            self.shortest_ageing = self.shortest_ageing.min(ageing);
-            self.clock.set_ageing(fid, Some(ageing), now);
+            self.clock.set_ageing(fid, image.has_fid(fid).then(|| image.ageing(fid)), now);
             for (member, slot) in image.members(fid) {
                 self.writer.assign_port(fid, member, PortId(slot.0));
             }
         }
-        self.limits.install(image, &self.live);
+        self.shortest_ageing =
+            image.fids().map(|fid| image.ageing(fid)).min().unwrap_or(Duration::MAX);
+        self.limits.install(image, &changed, &self.live);
         self.flapping.install(image);
         self.image = Some(Arc::clone(image));
         self.limits.update(&self.writer, image, &self.live);
@@ -233,31 +231,38 @@ impl Learner {
         &mut self,
         statics: &StaticMacs,
     ) -> Vec<((Fid, MemberId, IndividualMac), Refusal)> {
-        let wanted: BTreeMap<(Fid, u64), MemberId> = statics
-            .iter()
-            .map(|((fid, mac), member)| ((*fid, mac.get().to_u64()), *member))
-            .collect();
-        let gone = self.statics.keys().filter(|key| !wanted.contains_key(key));
-        let gone: Vec<(Fid, u64)> = gone.copied().collect();
-        for (fid, mac) in &gone {
-            self.writer.remove(*fid, *mac);
-            self.journal.touch(*fid, *mac);
-        }
-        for (fid, mac) in wanted.keys().filter(|key| !self.statics.contains_key(key)) {
-            if let Some(learned) = self.writer.get(*fid, *mac) {
+        let before = std::mem::replace(&mut self.wanted, statics.clone());
+        let mut due = std::mem::take(&mut self.unplaced);
+        let mut gone = Vec::new();
+        for (&(fid, address), _, member) in before.diff(statics) {
+            let mac = address.get().to_u64();
+            let Some(member) = member else {
+                self.statics.remove(&(fid, mac));
+                self.writer.remove(fid, mac);
+                self.journal.touch(fid, mac);
+                gone.push((fid, mac));
+                continue;
+            };
+            if self.statics.insert((fid, mac), *member).is_none()
+                && let Some(learned) = self.writer.get(fid, mac)
+            {
                 self.recorder.removed(self.image.as_deref(), &learned, Step::Overridden);
             }
+            due.insert((fid, address));
         }
-        self.statics = wanted;
         self.bring_back(gone);
         let mut refused = Vec::new();
-        for ((fid, mac), member) in statics {
-            let entry = (*fid, *member, *mac);
-            let mac = mac.get().to_u64();
-            match self.writer.set_static(*fid, mac, *member) {
+        for key @ (fid, address) in due {
+            let (Some(&member), mac) = (statics.get(&key), address.get().to_u64()) else {
+                continue;
+            };
+            match self.writer.set_static(fid, mac, member) {
                 // Every host has it from the site, so it is nobody's to announce.
-                Ok(()) => self.journal.note(*fid, mac, None),
-                Err(refusal) => refused.push((entry, refusal)),
+                Ok(()) => self.journal.note(fid, mac, None),
+                Err(refusal) => {
+                    self.unplaced.insert(key);
+                    refused.push(((fid, member, address), refusal));
+                }
             }
         }
         refused

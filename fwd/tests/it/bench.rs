@@ -4,7 +4,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
-use bridge_model::compile::{Compiled, Domain, HostView, Numbering, Scope, UnderlayTable, compile};
+use bridge_model::compile::{
+    Compiled, Domain, HostView, Numbering, Scope, Tables, UnderlayTable, compile,
+};
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, IndividualMac, InterfaceId, MacAddr};
 use fwd::counters::{CounterLayout, CounterSlots, Snapshot, WorkerCounters, counters};
@@ -48,6 +50,7 @@ pub(crate) struct Bench {
     pub(crate) samples: Consumer<DropSample>,
     pub(crate) image: Arc<Image>,
     pub(crate) underlay: UnderlayTable,
+    pub(crate) tables: Tables,
     before: Snapshot,
     epoch: u64,
 }
@@ -132,7 +135,8 @@ impl Bench {
             protocols,
             samples,
             image,
-            underlay: compiled.tables.underlay,
+            underlay: compiled.tables.underlay.clone(),
+            tables: compiled.tables,
             before: Snapshot::default(),
             epoch: 1,
         }
@@ -147,7 +151,7 @@ impl Bench {
         self.image = Arc::new(Image::build(&compiled.tables, parts).unwrap());
         assert_eq!(self.learner.install(&self.image, &compiled.static_macs, now), vec![]);
         self.publisher.publish(&self.image);
-        self.underlay = compiled.tables.underlay;
+        (self.underlay, self.tables) = (compiled.tables.underlay.clone(), compiled.tables);
         self.learner.retire(self.numbering.retired(), self.numbering.retired_fids());
         assert!(self.worker.poll_image());
         self.publisher.poll();

@@ -4,10 +4,12 @@
 
 mod corpus;
 mod fragments;
+mod increments;
 mod inner;
 mod outer;
 mod questions;
 mod site;
+mod standby;
 mod steady;
 mod traces;
 

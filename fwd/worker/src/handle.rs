@@ -172,7 +172,7 @@ impl Progress {
     }
 }
 
-/// By which others notice that a worker stands still, without its handle.
+/// By which others see how far a worker is, without its handle.
 #[derive(Clone, Debug, Default)]
 pub struct Heartbeat(Arc<Shared>);
 
@@ -180,6 +180,18 @@ impl Heartbeat {
     /// When the worker's last turn began, in ticks of [`rte_rs::ticks`]; 0 before the first.
     pub fn turned_at(&self) -> u64 {
         self.0.alive.load(Ordering::Relaxed)
+    }
+
+    /// How far the worker is.
+    pub fn progress(&self) -> Progress {
+        let empty_turns = self.0.empty_turns.load(Ordering::Acquire);
+        Progress { turns: self.0.turns(), empty_turns }
+    }
+
+    /// How far it is, for [`Progress::is_past`] to compare with: its next turn polls idle VMs, too.
+    pub fn mark(&self) -> Progress {
+        self.0.sweep.store(true, Ordering::SeqCst);
+        self.progress()
     }
 }
 
@@ -318,18 +330,6 @@ impl WorkerHandle {
     /// For whoever has to notice at once that it stands still.
     pub fn heartbeat(&self) -> Heartbeat {
         Heartbeat(Arc::clone(&self.shared))
-    }
-
-    /// How far it is.
-    pub fn progress(&self) -> Progress {
-        let empty_turns = self.shared.empty_turns.load(Ordering::Acquire);
-        Progress { turns: self.shared.turns(), empty_turns }
-    }
-
-    /// How far it is, for [`Progress::is_past`] to compare with: its next turn polls idle VMs, too.
-    pub fn mark(&self) -> Progress {
-        self.shared.sweep.store(true, Ordering::SeqCst);
-        self.progress()
     }
 
     /// Whether its thread has ended, which it does only when asked.

@@ -56,9 +56,11 @@ OPERATE = {
 # The same for `./scripts/soak fabric`.
 FABRIC = {
 }
-PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE, *FABRIC)}
+# What `./scripts/bench cluster` runs.
+BENCH = ("redundancy_changes",)
+PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE, *FABRIC, *BENCH)}
 # Only when they are named.
-LONG = ("overlay_matrix", "redundancy_shared", "upgrade", *BRIDGE, *OPERATE, *FABRIC)
+LONG = ("overlay_matrix", "redundancy_shared", "upgrade", *BRIDGE, *OPERATE, *FABRIC, *BENCH)
 
 
 def main(names):

@@ -57,6 +57,23 @@ impl Gateway {
         (watch.next.number, watch.next.skips_reached, watch.due) = (0, false, now);
     }
 
+    /// Sends the first round for VIDs that workers already forward. The control thread sends the others.
+    pub(super) fn announce_at_once(&mut self, now: Duration, gained: Vids) {
+        if gained.is_empty() {
+            return;
+        }
+        // VIDs that have moved before may still wait for their tables, and must not lose a round.
+        let is_alone = !self.watch.as_ref().is_some_and(Watch::has_moved);
+        let [wait, ..] = self.timing().announcement_waits();
+        let skips_reached = self.is_switchover_complete(now);
+        self.announce_moved(now, &gained, &Vids::new());
+        if let Some(watch) = self.watch.as_mut().filter(|_| is_alone) {
+            (watch.next.number, watch.next.skips_reached) = (1, skips_reached);
+            watch.due = now + wait;
+        }
+        self.actions.push(Action::Announce(Round { gained, ..Round::default() }));
+    }
+
     pub(super) fn announce_rerouted(&mut self, now: Duration, vids: &Vids) {
         self.announce_moved(now, vids, &Vids::new());
         if let Some(watch) = &mut self.watch {
@@ -68,6 +85,8 @@ impl Gateway {
         // A worker that runs older tables would drop the announcements.
         let is_due = |watch: &mut Watch| self.is_quiescent && now >= watch.due;
         let Some(mut watch) = self.watch.take_if(is_due) else { return };
+        let widened = self.standby.widened(running);
+        let running = widened.as_ref().or(running);
         let is_closed =
             running.is_some_and(|running| self.is_closed(now, running, &watch.next.gained));
         if is_closed && now < watch.due + self.timing().patience {

@@ -2,7 +2,7 @@
 //!
 //! All VIDs of a trunk share one deadline: the earliest among the gates that any running tables need.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use bridge_model::assignment::{Assignments, Gate, GateId, Generation};
@@ -31,6 +31,15 @@ pub(super) struct Need {
     cell: Cell,
     generation: Generation,
     pub(super) gates: BTreeMap<GateId, Requirement>,
+    /// All gates with a VID that the cell's trunk may carry.
+    carried: BTreeSet<GateId>,
+}
+
+impl Need {
+    /// Standby entries have opened these gates.
+    pub(super) fn add_taken(&mut self, taken: &BTreeSet<GateId>) {
+        self.gates.extend(self.carried.intersection(taken).map(|id| (*id, Requirement::Lease)));
+    }
 }
 
 /// What a host needs to forward by a gate.
@@ -87,7 +96,12 @@ impl Gateway {
     /// What the tables of `host` need.
     pub(super) fn needs_of(&self, Host { topology, view }: Host<'_>) -> Vec<Need> {
         // What needs no lease now must not keep a deadline from earlier tables.
-        let free = |cell| Need { cell, generation: Generation(0), gates: BTreeMap::new() };
+        let free = |cell| Need {
+            cell,
+            generation: Generation(0),
+            gates: BTreeMap::new(),
+            carried: BTreeSet::new(),
+        };
         let mut needs = Vec::new();
         for trunk in topology.trunks.values() {
             let gateway = topology.gateway_bridges.get(&trunk.gateway_bridge);
@@ -111,7 +125,11 @@ impl Gateway {
         let gates = assignments.gates_of(&trunk.gateway_bridge);
         let gates = gates.filter(|(_, _, vids)| !vids.intersection(&open).is_empty());
         let gates = gates.map(|(id, gate, _)| (id, self.requirement(assignments, hosts, gate)));
-        Need { cell, generation: assignments.generation(), gates: gates.collect() }
+        let carried = assignments.gates_of(&trunk.gateway_bridge).filter(|(_, _, vids)| {
+            trunk.allowed.as_ref().is_none_or(|allowed| !allowed.intersection(vids).is_empty())
+        });
+        let carried = carried.map(|(id, ..)| id).collect();
+        Need { cell, generation: assignments.generation(), gates: gates.collect(), carried }
     }
 
     pub(super) fn set_deadlines(&mut self) {

@@ -51,7 +51,8 @@ impl Gateway {
     pub(super) fn compile(&mut self, now: Duration, Host { topology, view }: Host<'_>) {
         let fenced = std::mem::take(&mut self.newly_fenced);
         let fenced: Vec<Name> = self.names(&fenced).collect();
-        let running = view.leases.as_ref();
+        let widened = self.standby.widened(view.leases.as_ref());
+        let running = widened.as_ref().or(view.leases.as_ref());
         let leases = self.leases(now, running);
         let passed_over = self.assignments.as_ref().map(|known| &known.current().passed_over);
         let passed_over = passed_over.cloned().unwrap_or_default();

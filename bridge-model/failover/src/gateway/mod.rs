@@ -1,15 +1,15 @@
 //! What a host forwards, until when, and what it announces.
 //!
-//! A lease ends by time alone: workers compare their clock with a deadline. Starting to forward needs new tables,
-//! which may take a while. The machine only says what to compile, so the heartbeat thread, which shares it with the
-//! control and protocol threads, never waits for a compile.
+//! A lease ends by time alone: workers compare their clock with a deadline. A fail-over puts standby entries of
+//! the running tables in force; any other start needs new tables. The machine only says what to do, so the heartbeat and
+//! takeover threads, which share it with the control and protocol threads, never wait for a compile.
 
 mod announcements;
 mod deadlines;
 mod eligibility;
 mod forwarding;
 mod peers;
-mod precompute;
+mod standby;
 mod switchover;
 mod takeover;
 
@@ -18,7 +18,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::assignment::{Assignments, GateId, Generation};
-use bridge_model::compile::{HostView, Leases, Link};
+use bridge_model::compile::{FailedOver, HostView, Leases, Link};
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, Name};
@@ -34,7 +34,7 @@ pub(crate) use eligibility::is_connected;
 pub use eligibility::{LagHold, Peer, Underlay};
 pub use forwarding::Change;
 pub use peers::Cover;
-pub use precompute::{Failure, failures};
+pub use standby::Progress;
 pub use takeover::Takeover;
 
 /// What a host's tables are compiled from.
@@ -64,7 +64,9 @@ pub enum Event<'a> {
         /// All have emptied their queues since [`Action::MarkQueues`].
         have_emptied_queues: bool,
     },
-    /// These tables are about to be published.
+    /// The takeover thread has looked at the workers, which it does when woken and [from then on](Gateway::is_failing_over).
+    Standby(Progress),
+    /// These tables are about to be published, with [some standby entries](Gateway::failed_over) in force.
     Publishing(Epoch, Host<'a>),
     /// Every worker runs these tables, which were compiled with these leases.
     Running(Epoch, Option<&'a Leases>),
@@ -95,11 +97,13 @@ pub enum Action {
     Deadlines(BTreeMap<Cell, Duration>),
     /// Give the heartbeat thread an order.
     Tell(Order),
-    /// Wake the control thread.
+    /// Wake the takeover thread and the control thread.
     Wake,
     /// Note how far each worker is. Frames that another host has forwarded may still wait in its queues, and must not
     /// leave by a trunk that is about to open.
     MarkQueues,
+    /// Publish the newest tables again, with these standby entries in force.
+    FailOver(FailedOver),
     /// Compile and publish new tables.
     Compile(Box<Change>),
     /// Record a takeover.
@@ -163,6 +167,7 @@ pub struct Gateway {
     static_from: Option<Duration>,
     /// Since when news has waited to be compiled.
     waiting_since: Option<Duration>,
+    standby: standby::Standby,
     uplink: eligibility::Uplink,
     switchover: Option<switchover::Switchover>,
     /// An old or new forwarder has failed during the last switchover.
@@ -199,6 +204,7 @@ impl Gateway {
             given_up: BTreeSet::new(),
             static_from: None,
             waiting_since: None,
+            standby: standby::Standby::default(),
             uplink: eligibility::Uplink::new(now),
             switchover: None,
             is_switchover_disturbed: false,
@@ -238,9 +244,11 @@ impl Gateway {
                     self.compile(now, host);
                 }
             }
+            Event::Standby(progress) => self.fail_over(now, progress),
             Event::Publishing(tables, host) => {
                 self.is_quiescent = false;
                 self.needs.insert(tables, self.needs_of(host));
+                self.stand_by(tables, host.view.leases.as_ref());
                 self.set_deadlines();
                 self.tell_unusable(host);
             }
@@ -301,6 +309,10 @@ impl Gateway {
 
     fn has_arbiters(&self) -> bool {
         self.assignments.as_ref().is_some_and(|known| known.current().has_arbiters())
+    }
+
+    fn has_failed(&self, host: NodeId, segment: u16) -> bool {
+        self.fenced.contains(&host) || self.unusable.contains(&(host, segment))
     }
 
     fn take_report(&mut self, now: Duration, report: Report) {

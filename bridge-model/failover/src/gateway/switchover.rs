@@ -65,16 +65,13 @@ impl Gateway {
 
     /// Whether an old or new forwarder of the switchover is fenced or has lost its trunk.
     pub(super) fn has_party_failed(&self) -> bool {
-        let has_failed = |host: NodeId, segment| {
-            self.fenced.contains(&host) || self.unusable.contains(&(host, segment))
-        };
         let mut gates = self.assignments.iter().flat_map(|known| known.gates());
         self.switchover.is_some()
             && gates.any(|gate| {
                 let (old, new) = (gate.was.map(|was| was.designated), gate.line.designated);
                 let old = old.filter(|old| *old != new);
                 old.is_some_and(|old| {
-                    has_failed(old, gate.segment) || has_failed(new, gate.segment)
+                    self.has_failed(old, gate.segment) || self.has_failed(new, gate.segment)
                 })
             })
     }
@@ -114,6 +111,9 @@ impl Gateway {
         if self.is_about_to_take_over(now, me, generation) {
             return waited >= timing.takeover_compile();
         }
+        if (self.awaits_gate() || self.is_failing_over(now)) && waited < timing.takeover_compile() {
+            return false;
+        }
         let is_first = running.is_none_or(|running| self.is_outdated(running));
         // Nobody waits for a fenced host.
         let Some(switchover) = self.switchover.as_mut().filter(|_| self.newly_fenced.is_empty())
@@ -144,17 +144,21 @@ impl Gateway {
 
     /// Whether this host is the backup of a failed forwarder, and may not forward yet.
     fn is_about_to_take_over(&self, now: Duration, me: NodeId, generation: Generation) -> bool {
-        let has_failed = |gate: &Gate| {
-            let host = gate.line.designated;
-            self.newly_fenced.contains(&host) || self.unusable.contains(&(host, gate.segment))
-        };
         let gates = self.assignments.iter().flat_map(|known| known.gates());
         (0..=u16::MAX).map(GateId).zip(gates).any(|(id, gate)| {
-            gate.line.backup == Some(me) && has_failed(gate) && !self.is_open(now, generation, id)
+            gate.line.backup == Some(me)
+                && self.has_just_failed(gate)
+                && !self.is_open(now, generation, id)
         })
     }
 
-    fn is_open(&self, now: Duration, generation: Generation, gate: GateId) -> bool {
+    /// Whether the DF of a gate was fenced since the last compile, or has lost the segment.
+    pub(super) fn has_just_failed(&self, gate: &Gate) -> bool {
+        let host = gate.line.designated;
+        self.newly_fenced.contains(&host) || self.unusable.contains(&(host, gate.segment))
+    }
+
+    pub(super) fn is_open(&self, now: Duration, generation: Generation, gate: GateId) -> bool {
         self.openings.get(&(generation, gate)).is_some_and(|until| *until > now)
     }
 

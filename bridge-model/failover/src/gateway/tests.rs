@@ -50,6 +50,10 @@ const fn unbacked(designated: NodeId) -> Line {
     Line { designated, backup: None }
 }
 
+fn only(raw: u16) -> Vids {
+    [(name("gw"), [vid(raw)].into_iter().collect())].into()
+}
+
 fn open(leases: &Leases) -> Vec<u16> {
     leases.open.values().flat_map(VlanSet::iter).map(VlanId::get).collect()
 }
@@ -124,6 +128,19 @@ impl Bench {
         deadline(&self.gateway.handle(NOW, Event::Publishing(Epoch(self.tables), host)))
     }
 
+    /// One turn of the takeover thread.
+    fn stand_by(&mut self, have_emptied_queues: bool) -> Vec<Action> {
+        let progress =
+            Progress { tables: Epoch(self.tables), have_emptied_queues, are_current: true };
+        self.gateway.handle(NOW, Event::Standby(progress))
+    }
+
+    fn settle(&mut self) {
+        while self.gateway.is_failing_over(NOW) {
+            self.stand_by(true);
+        }
+    }
+
     fn run(&mut self) -> Vec<Action> {
         self.gateway.handle(NOW, Event::Running(Epoch(self.tables), self.view.leases.as_ref()))
     }
@@ -176,29 +193,60 @@ fn a_trunk_forwards_as_long_as_the_shortest_gate_that_any_running_tables_need() 
 }
 
 #[test]
-fn what_a_failure_of_another_host_gives_this_one_is_known_before() {
-    let running = Bench::leased().view.leases.unwrap();
-    let [death, loss] = &failures(&name("gw-a"), &running)[..] else { panic!("two failures") };
-    let dead = Failed { members: [THERE].into(), ..Failed::default() };
-    let lost = Failed { trunks: [(THERE, 0)].into(), ..Failed::default() };
-    for (failure, failed) in [(death, dead), (loss, lost)] {
-        let mut bench = Bench::leased();
-        assert!(bench.gateway.is_steady(&running));
-        bench.set_gate(20, LEASE);
-        bench.report(Report::Failed(failed));
-        bench.gateway.handle(NOW, Event::Poll);
-        let host = Host { topology: &bench.topology, view: &bench.view };
-        let actions = bench.gateway.handle(NOW, Event::Workers { host, have_emptied_queues: true });
-        let Some(Action::Compile(change)) = actions.first() else { panic!("{actions:?}") };
-        assert_eq!(
-            (change.leases.as_ref(), &change.void()),
-            (Some(&failure.leases), &failure.void)
-        );
-        assert_eq!(open(&failure.leases), [10, 20]);
-        assert!(
-            failures(&name("gw-a"), &failure.leases).is_empty(),
-            "nothing is left to take over"
-        );
+fn case_63_a_backup_takes_over_without_a_compile_once_its_gate_is_open_and_its_queues_are_empty() {
+    let mut bench = Bench::leased();
+    bench.publish();
+    bench.report(Report::Failed(Failed { members: [THERE].into(), ..Failed::default() }));
+    assert_eq!(bench.stand_by(true), [], "the fence alone opens nothing");
+
+    bench.set_gate(20, LEASE / 2);
+    assert_eq!(bench.stand_by(true), [Action::MarkQueues, Action::BeginWatch]);
+    assert_eq!(bench.stand_by(false), []);
+    let actions = bench.stand_by(true);
+
+    assert_eq!(deadline(&actions), NOW + LEASE / 2);
+    let failed_over = FailedOver { taken: only(20), ..FailedOver::default() };
+    assert_eq!(actions[1..], [Action::FailOver(failed_over)]);
+    let round = Round { gained: only(20), ..Round::default() };
+    assert!(bench.stand_by(true).contains(&Action::Announce(round)));
+    assert!(!bench.gateway.is_failing_over(NOW));
+}
+
+#[test]
+fn a_takeover_outlasts_tables_that_were_compiled_before_it_and_not_its_generation() {
+    let mut bench = Bench::leased();
+    bench.publish();
+    bench.set_gate(20, LEASE / 2);
+    bench.settle();
+
+    bench.publish();
+    assert_eq!(deadline(&bench.run()), NOW + LEASE / 2);
+    assert_eq!(bench.gateway.failed_over().taken, only(20));
+
+    bench.commit(paired(8), Some(paired(7)));
+    assert_eq!(bench.compile(), [10]);
+    bench.publish();
+    assert!(bench.gateway.failed_over().is_empty());
+}
+
+#[test]
+fn another_host_sends_to_the_backup_exactly_while_only_the_forwarder_has_failed() {
+    let mut bench = Bench::of("w", "p0", None);
+    bench.commit(paired(7), None);
+    bench.compile();
+    let host = Host { topology: &bench.topology, view: &bench.view };
+    bench.gateway.handle(NOW, Event::Publishing(Epoch(bench.tables), host));
+    let cases: [(&[NodeId], Vids); 4] = [
+        (&[THERE], only(20)),
+        (&[THERE, HERE], Vids::new()),
+        (&[HERE], only(10)),
+        (&[], Vids::new()),
+    ];
+    for (hosts, rerouted) in cases {
+        let trunks = hosts.iter().map(|host| (*host, 0)).collect();
+        bench.report(Report::Failed(Failed { trunks, ..Failed::default() }));
+        bench.settle();
+        assert_eq!(bench.gateway.failed_over(), FailedOver { taken: Vids::new(), rerouted });
     }
 }
 

@@ -92,14 +92,19 @@ fn forwarding_has_returned(world: &mut World) -> Verdict {
     let is_served = |host: &usize| world.has_underlay(*host) && world.has_quorum(*host);
     let vms: Vec<u8> =
         world.plan.layout.forwarding_hosts().filter(is_served).flat_map(traffic::vms).collect();
-    let first = world.ledger.0.len();
+    let mut numbers = Vec::new();
     let probes = vms.iter().map(|vm| (SERVER, *vm)).chain(vms.iter().map(|vm| (*vm, SERVER)));
     for (source, destination) in probes {
-        world.send(0, source, destination);
-        world.send(1, source, destination);
+        for vlan in 0..2 {
+            numbers.push(world.ledger.0.len());
+            world.send(vlan, source, destination);
+        }
         world.run_until(world.now + 2 * MS);
     }
-    let lost = world.ledger.0[first..].iter().find(|sent| !has_arrived(world, sent));
+    let lost = numbers
+        .iter()
+        .map(|number| &world.ledger.0[*number])
+        .find(|sent| !has_arrived(world, sent));
     lost.map_or(Ok(()), |sent| Err(format!("unreachable: {}", describe(sent))))
 }
 
@@ -155,6 +160,13 @@ fn judge_probes(world: &mut World) -> Verdict {
 }
 
 fn judge(world: &mut World) -> Verdict {
+    if world.plan.class == Class::WhileCompiling {
+        // Hosts without heartbeats hear of it at their next tick.
+        let timing = world.plan.timing();
+        let dead = u64::try_from((timing.dead_interval + timing.skew).as_nanos()).unwrap();
+        world.run_until(world.plan.faults[0].begin + dead + world.plan.scaled(40));
+        forwarding_has_returned(world)?;
+    }
     if world.plan.class == Class::Silent {
         a_silent_port_loses_its_vlans_in_time(world)?;
     }
@@ -250,6 +262,8 @@ classes! {
     two_drains_in_a_row_duplicate_nothing: TwoDrains,
     any_two_faults_may_come_at_once: Two,
     any_three_faults_may_come_at_once: Three,
+    case_63_a_fail_over_waits_for_no_compile_on_any_host: WhileCompiling,
+    any_two_faults_may_come_amid_changes: TwoAmidChanges,
     r8_a_silent_switch_port_fails_over: Silent,
     r8_in_a_quiet_network_only_a_third_trunk_decides: SilentAndQuiet,
     r8_a_missing_vlan_or_a_split_network_is_named_and_moves_nothing: Misconfigured,

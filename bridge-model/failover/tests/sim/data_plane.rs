@@ -1,15 +1,17 @@
-//! The control and protocol threads of a host with workers.
+//! The control, takeover and protocol threads of a host with workers.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
 
-use bridge_model::compile::{HostView, InterfaceView, Leases, Link, Numbering, Scope, compile};
+use bridge_model::compile::{
+    FailedOver, HostView, InterfaceView, Leases, Link, Numbering, Scope, compile,
+};
 use bridge_model::replicated::Replicated;
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{Epoch, MacAddr, Name};
 use failover::announce::{Audience, Plan, Site, vids_of_peer};
-use failover::gateway::{Action, Event, Gateway, Host, LagHold, Peer, Round, Underlay};
+use failover::gateway::{Action, Event, Gateway, Host, LagHold, Peer, Progress, Round, Underlay};
 use failover::switchover::{Relay, Step};
 use failover::{member, probing};
 
@@ -32,7 +34,12 @@ pub(crate) struct DataPlane {
     pub(crate) probes: Probes,
     /// Trunk probes have asked for announcements, which follow the next tables.
     is_rerouted: bool,
+    /// As it was compiled.
     published: Rc<Image>,
+    /// How many publications there were, and which of them each worker runs.
+    publications: u64,
+    running: [u64; 2],
+    is_takeover_due: bool,
     /// While the control thread compiles: where MACs are void.
     compiling: Option<Vec<Scope>>,
     is_quiescent: bool,
@@ -98,6 +105,9 @@ impl DataPlane {
             relay: Relay::default(),
             workers,
             published,
+            publications: 0,
+            running: [0; 2],
+            is_takeover_due: false,
             compiling: None,
             is_quiescent: false,
             is_control_due: false,
@@ -120,9 +130,11 @@ impl DataPlane {
                 self.is_control_due = false;
                 self.control(io);
             }
+            Task::Change(lasts) => self.compile_for(io, lasts),
             Task::Publish => self.publish(io),
-            Task::Switch(worker, image) if image.epoch > self.workers.images[worker].epoch => {
-                self.workers.images[worker] = image;
+            Task::Takeover => self.take_over(io),
+            Task::Switch(worker, number, image) if number > self.running[worker] => {
+                (self.running[worker], self.workers.images[worker]) = (number, image);
             }
             Task::Frame(ingress, frame) => {
                 if matches!(ingress, Ingress::Trunk) {
@@ -350,9 +362,8 @@ impl DataPlane {
         self.is_quiescent = false;
         self.handle_with_host(io, |host| Event::Publishing(epoch, host));
         self.probes.configure(io.own, Host { topology: &self.topology, view: &self.view });
-        for worker in 0..2 {
-            io.soon(1, 300, Task::Switch(worker, Rc::clone(&self.published)));
-        }
+        self.send(io, &self.gateway.failed_over());
+        self.wake_takeover(io);
         self.relay.set_timing(self.gateway.timing());
         let steps = self.relay.configure(io.own, (epoch, &self.published.tables.passing));
         self.carry(io, steps);
@@ -360,6 +371,45 @@ impl DataPlane {
             self.handle_with_host(io, |host| Event::TunnelUp(vids_of_peer(host, &peer)));
         }
         self.wake(io, 10);
+    }
+
+    fn send(&mut self, io: &mut Io<'_>, failed_over: &FailedOver) {
+        let mut image = Rc::clone(&self.published);
+        if !failed_over.is_empty() {
+            let tables = image.tables.failed_over(failed_over);
+            image = Rc::new(Image { tables, numbering: image.numbering.clone(), ..*image });
+        }
+        self.publications += 1;
+        for worker in 0..2 {
+            io.soon(1, 300, Task::Switch(worker, self.publications, Rc::clone(&image)));
+        }
+    }
+
+    /// One turn of the takeover thread.
+    fn take_over(&mut self, io: &mut Io<'_>) {
+        self.is_takeover_due = false;
+        let (tables, are_current) = (self.published.epoch, self.running == [self.publications; 2]);
+        self.handle(
+            io,
+            Event::Standby(Progress { tables, have_emptied_queues: true, are_current }),
+        );
+        self.wake_takeover(io);
+    }
+
+    fn wake_takeover(&mut self, io: &mut Io<'_>) {
+        if self.gateway.is_failing_over(io.own)
+            && !std::mem::replace(&mut self.is_takeover_due, true)
+        {
+            io.soon(50, 400, Task::Takeover);
+        }
+    }
+
+    /// Begins to compile a change of the site that takes so many microseconds.
+    fn compile_for(&mut self, io: &mut Io<'_>, lasts: u64) {
+        if self.compiling.is_none() {
+            self.compiling = Some(Vec::new());
+            io.soon(lasts, lasts + 1, Task::Publish);
+        }
     }
 
     pub(crate) fn handle(&mut self, io: &mut Io<'_>, event: Event<'_>) {
@@ -378,7 +428,14 @@ impl DataPlane {
             match action {
                 Action::Deadlines(deadlines) => self.workers.deadlines.extend(deadlines),
                 Action::Tell(order) => io.outputs.push(Output::Tell(member::Event::Order(order))),
-                Action::Wake => self.wake(io, 100),
+                Action::Wake => {
+                    self.wake_takeover(io);
+                    self.wake(io, 100);
+                }
+                Action::FailOver(failed_over) => {
+                    io.outputs.push(Output::Note(format!("{failed_over:?}")));
+                    self.send(io, &failed_over);
+                }
                 Action::Compile(change) => {
                     io.outputs.push(Output::NeedsLease(change.needs_lease));
                     io.outputs.extend(change.leases.as_ref().map(describe).map(Output::Note));

@@ -123,6 +123,10 @@ pub(crate) enum Class {
     NoController,
     /// A controller fails, with any other fault.
     ControllerAndOther,
+    /// A gateway dies while every host is in a long compile.
+    WhileCompiling,
+    /// Any two faults during a stream of changes.
+    TwoAmidChanges,
 }
 
 impl Class {
@@ -154,7 +158,7 @@ impl Plan {
         let timers = if seed % 4 == 3 { slow } else { Failover::DEFAULT };
         let layouts: &[Layout] = match class {
             Class::Switchover => &[Layout::Pair, Layout::Trio],
-            Class::Process | Class::Link | Class::Two | Class::Three => &[
+            Class::Process | Class::Link | Class::Two | Class::Three | Class::TwoAmidChanges => &[
                 Layout::Pair,
                 Layout::Pair,
                 Layout::Trio,
@@ -165,6 +169,7 @@ impl Plan {
             Class::NoController | Class::ControllerAndOther => {
                 &[Layout::Pair, Layout::Trio, Layout::Mlag]
             }
+            Class::WhileCompiling => &[Layout::Pair, Layout::Trio, Layout::Mlag, Layout::Stp],
             Class::TwoDrains => &[Layout::Trio],
             _ if class.has_probes() => &[Layout::Pair, Layout::Pair, Layout::Trio],
             _ => &[Layout::Pair],
@@ -191,6 +196,20 @@ impl Plan {
     /// When the last fault begins or ends.
     pub(crate) fn last_change(&self) -> u64 {
         self.faults.iter().map(|fault| fault.end.unwrap_or(fault.begin)).max().unwrap_or(0)
+    }
+
+    /// When a host begins to compile a change of the site, and for how long.
+    pub(crate) fn changes(&self, random: &mut Random) -> Vec<(u64, u64)> {
+        match self.class {
+            Class::WhileCompiling => vec![(self.ready() - MS, self.scaled(900))],
+            Class::TwoAmidChanges => {
+                let begins = self.faults.iter().flat_map(|fault| {
+                    (0..10).map(|step| fault.begin + self.scaled(40 * step) - 5 * MS)
+                });
+                begins.map(|begin| (begin, random.between(MS, self.scaled(60)))).collect()
+            }
+            _ => Vec::new(),
+        }
     }
 
     fn draw(&self, random: &mut Random) -> Vec<Fault> {
@@ -251,7 +270,10 @@ impl Plan {
                     within(random, 1000, 1500),
                 ),
             ],
-            Class::Two | Class::ProbedTwo => self.several(&[&KINDS, &KINDS], start, random),
+            Class::WhileCompiling => vec![lasting(Crash, one, 0)],
+            Class::Two | Class::ProbedTwo | Class::TwoAmidChanges => {
+                self.several(&[&KINDS, &KINDS], start, random)
+            }
             Class::Three => self.several(&[&KINDS, &KINDS, &KINDS], start, random),
             Class::NoController => {
                 let both = [

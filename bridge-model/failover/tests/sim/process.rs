@@ -34,10 +34,14 @@ pub(crate) enum Task {
     Answer(Option<u64>),
     /// A turn of the control thread.
     Control,
+    /// A turn of the takeover thread.
+    Takeover,
+    /// The site changes, and its compile takes so many microseconds.
+    Change(u64),
     /// A compile has ended.
     Publish,
-    /// A worker takes new tables.
-    Switch(usize, Rc<Image>),
+    /// A worker takes the tables of the publication with this number.
+    Switch(usize, u64, Rc<Image>),
     /// The relay is due.
     Replay,
     Frame(Ingress, Frame),

@@ -132,6 +132,9 @@ impl World {
         };
         for host in 0..HOSTS {
             world.soon(0, 10 * MS, Happening::Start(host));
+            for (at, lasts) in world.plan.changes(&mut world.random) {
+                world.at(at, Happening::Task(host, None, Task::Change(lasts / 1000)));
+            }
         }
         for fault in world.plan.faults.clone() {
             world.at(fault.begin, Happening::Begin(fault));

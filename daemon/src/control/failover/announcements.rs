@@ -9,10 +9,11 @@ use failover::announce::{Audience, Plan, Site};
 use failover::gateway::Round;
 use fwd::mac::EntryView;
 use fwd::{Aftermath, Live};
+use parking_lot::Mutex;
 use wire::rarp;
 
 use crate::drivers::failover::Keeper;
-use crate::drivers::protocols::Announcement;
+use crate::drivers::protocols::{Announcement, ProtocolHandle};
 use crate::state::takeovers::Outcome;
 use crate::state::{Shared, SiteView};
 
@@ -20,21 +21,22 @@ pub(super) struct Announcer {
     shared: Arc<Shared>,
     live: Arc<Live>,
     /// The MACs that were announced to the fabric during this watch.
-    announced: BTreeMap<Fid, BTreeSet<u64>>,
+    announced: Mutex<BTreeMap<Fid, BTreeSet<u64>>>,
+    send: Box<dyn Fn(Vec<Announcement>) + Send + Sync>,
 }
 
 impl Announcer {
-    pub(super) fn new(shared: Arc<Shared>) -> Self {
+    pub(super) fn new(shared: Arc<Shared>, protocol: &ProtocolHandle) -> Self {
         let live = Arc::clone(shared.learning.lock().learner.live());
-        Self { shared, live, announced: BTreeMap::new() }
+        Self { shared, live, announced: Mutex::default(), send: Box::new(protocol.announcer()) }
     }
 
     pub(super) fn begin_watch(&self, keeper: &Keeper) {
         self.live.aftermath().begin(keeper.ticks(Timing::DUPLICATE_WINDOW));
     }
 
-    /// The frames of one round.
-    pub(super) fn frames(&mut self, round: &Round) -> Vec<Announcement> {
+    /// Sends one round, and returns the number of its frames.
+    pub(super) fn announce(&self, round: &Round) -> usize {
         let site = self.shared.site();
         let plan = Plan::new(compiled(&site), round);
         let mut frames = Vec::new();
@@ -44,11 +46,13 @@ impl Announcer {
         if plan.has_lost() {
             self.add(&mut frames, round, |entry| plan.for_lost(entry.fid, entry.member));
         }
-        frames
+        let count = frames.len();
+        (self.send)(frames);
+        count
     }
 
     fn add<'a>(
-        &mut self,
+        &self,
         frames: &mut Vec<Announcement>,
         round: &Round,
         audience: impl Fn(&EntryView) -> Option<Audience<'a>>,
@@ -57,6 +61,7 @@ impl Announcer {
         let learning = self.shared.learning.lock();
         let entries = hottest(learning.learner.entries().filter(|entry| audience(entry).is_some()));
         drop(learning);
+        let mut announced = self.announced.lock();
         for entry @ EntryView { fid, mac, .. } in entries {
             let Some(audience) = audience(&entry) else { continue };
             let is_reached = round.number > 0 && watch.is_reached(fid, mac);
@@ -65,15 +70,15 @@ impl Announcer {
             };
             if matches!(audience, Audience::Fabric(_)) && !is_reached {
                 watch.expect(fid, mac);
-                self.announced.entry(fid).or_default().insert(mac);
+                announced.entry(fid).or_default().insert(mac);
             }
             let frame = rarp::announcement(MacAddr::from_u64(mac));
             frames.extend(ports.iter().map(|port| (fid, *port, frame)));
         }
     }
 
-    pub(super) fn end_watch(&mut self) {
-        let announced = std::mem::take(&mut self.announced);
+    pub(super) fn end_watch(&self) {
+        let announced = std::mem::take(&mut *self.announced.lock());
         let (site, watch) = (self.shared.site(), self.live.aftermath());
         self.shared.observed.lock().convergence.conclude(|gateway, vids| {
             let mut outcome = Outcome::default();

@@ -1,36 +1,65 @@
 //! The control thread's part in a fail-over: it carries out what [`failover::gateway::Gateway`] decides.
 
 mod announcements;
-mod precompute;
+mod takeover;
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
 
 use bridge_model::compile::Leases;
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 use failover::announce::vids_of_peer;
 use failover::gateway::{self, Action, Change, Event, Gateway, Host};
-use fwd_worker::{Progress, WorkerHandle};
+use fwd_worker::WorkerHandle;
 
 use self::announcements::Announcer;
-use self::precompute::Precomputed;
+pub(super) use self::takeover::Images;
+use self::takeover::{Common, Marks};
+use super::publisher::Publisher;
 use super::{Control, events};
 use crate::drivers::failover::Keeper;
+use crate::drivers::protocols::ProtocolHandle;
 use crate::state::Shared;
 use crate::state::takeovers::Takeover;
 
 pub(super) struct FailoverDriver {
     pub(super) keeper: Arc<Keeper>,
     /// How far each worker was when the news came that waits to be compiled.
-    marks: Option<Vec<Progress>>,
-    announcer: Announcer,
-    pub(super) precomputed: Precomputed,
+    marks: Option<Marks>,
+    common: Arc<Common>,
+    takeover: Option<JoinHandle<()>>,
 }
 
 impl FailoverDriver {
-    pub(super) fn new(shared: &Arc<Shared>, keeper: Arc<Keeper>) -> Self {
-        let announcer = Announcer::new(Arc::clone(shared));
-        Self { keeper, marks: None, announcer, precomputed: Precomputed::default() }
+    /// Starts the takeover thread.
+    pub(super) fn start(
+        shared: &Arc<Shared>,
+        keeper: Arc<Keeper>,
+        publisher: &Publisher,
+        protocol: &ProtocolHandle,
+    ) -> std::io::Result<Self> {
+        let common = Arc::new(Common {
+            shared: Arc::clone(shared),
+            keeper: Arc::clone(&keeper),
+            images: publisher.images(),
+            workers: publisher.workers().iter().map(WorkerHandle::heartbeat).collect(),
+            announcer: Announcer::new(Arc::clone(shared), protocol),
+            is_stopping: AtomicBool::new(false),
+        });
+        let takeover = Some(takeover::spawn(Arc::clone(&common))?);
+        Ok(Self { keeper, marks: None, common, takeover })
+    }
+
+    /// Ends the takeover thread.
+    pub(super) fn stop(&mut self) {
+        self.common.is_stopping.store(true, Ordering::Release);
+        if let Some(takeover) = self.takeover.take() {
+            takeover.thread().unpark();
+            // A panic there has been reported.
+            let _ = takeover.join();
+        }
     }
 
     /// News waits for the workers, or for this host's turn in a switchover.
@@ -44,8 +73,7 @@ impl Control {
     pub(super) fn follow_leases(&mut self) {
         self.carry_out(self.failover.keeper.handle(Event::Poll));
         let Some(marks) = &self.failover.marks else { return };
-        let mut workers = self.publisher.workers().iter().zip(marks);
-        let have_emptied_queues = workers.all(|(worker, mark)| worker.progress().is_past(*mark));
+        let have_emptied_queues = marks.are_passed(&self.failover.common.workers);
         let site = self.shared.site();
         let host = Host { topology: &site.topology, view: &self.view };
         self.carry_out(self.failover.keeper.handle(Event::Workers { host, have_emptied_queues }));
@@ -85,28 +113,9 @@ impl Control {
 
     pub(super) fn carry_out(&mut self, actions: Vec<Action>) {
         for action in actions {
-            let FailoverDriver { keeper, marks, announcer, .. } = &mut self.failover;
             match action {
-                Action::MarkQueues => {
-                    *marks =
-                        Some(self.publisher.workers().iter().map(WorkerHandle::mark).collect());
-                }
                 Action::Compile(change) => self.change_leases(*change),
-                Action::TookOver(takeover) => self.record(*takeover),
-                Action::BeginWatch => announcer.begin_watch(keeper),
-                Action::Announce(round) => {
-                    let frames = announcer.frames(&round);
-                    keeper.handle(Event::Announced(frames.len()));
-                    self.protocol.announce(frames);
-                }
-                Action::EndWatch => announcer.end_watch(),
-                // The keeper has done the first three, and the others answer events of other threads.
-                Action::Deadlines(_)
-                | Action::Tell(_)
-                | Action::Wake
-                | Action::Uplink(_)
-                | Action::HoldLags(_)
-                | Action::Exit { .. } => {}
+                action => self.failover.common.carry_out(action, &mut self.failover.marks),
             }
         }
     }
@@ -129,6 +138,30 @@ impl Control {
         }
         (self.view.leases, self.view.passed_over) = (change.leases, change.passed_over);
         self.republish(&void);
+    }
+}
+
+impl Common {
+    /// Carries out an action that either thread may get. `marks` are the calling thread's.
+    fn carry_out(&self, action: Action, marks: &mut Option<Marks>) {
+        match action {
+            Action::MarkQueues => *marks = Some(Marks::new(&self.workers)),
+            Action::TookOver(takeover) => self.record(*takeover),
+            Action::BeginWatch => self.announcer.begin_watch(&self.keeper),
+            Action::Announce(round) => {
+                self.keeper.handle(Event::Announced(self.announcer.announce(&round)));
+            }
+            Action::EndWatch => self.announcer.end_watch(),
+            // The caller or the keeper has done the first five, and the others answer events of other threads.
+            Action::Compile(_)
+            | Action::FailOver(_)
+            | Action::Deadlines(_)
+            | Action::Tell(_)
+            | Action::Wake
+            | Action::Uplink(_)
+            | Action::HoldLags(_)
+            | Action::Exit { .. } => {}
+        }
     }
 
     fn record(&self, takeover: gateway::Takeover) {

@@ -264,9 +264,10 @@ impl ProtocolHandle {
         self.orders.put(Order::Runs);
     }
 
-    /// Sends frames that tell the fabric where stations are, without haste. Does not wait.
-    pub fn announce(&self, frames: Vec<Announcement>) {
-        self.orders.put(Order::Announce(frames));
+    /// By which any thread sends frames that tell the fabric where stations are, without haste. Does not wait.
+    pub fn announcer(&self) -> impl Fn(Vec<Announcement>) + Send + Sync + use<> {
+        let orders = Arc::clone(&self.orders);
+        move |frames| orders.put(Order::Announce(frames))
     }
 
     /// Has partners of aggregations that hosts share send by the others, or by this one again, when it is called.

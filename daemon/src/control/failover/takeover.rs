@@ -1,0 +1,114 @@
+//! The takeover thread: it puts the standby entries of the newest image in force, and sends the first announcements.
+//!
+//! It never waits for a compile. The control thread publishes through the same [`Images`], so an image that was being
+//! compiled during a takeover cannot undo it.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread::JoinHandle;
+use std::time::Duration;
+
+use bridge_model::compile::FailedOver;
+use failover::gateway::{self, Action, Event, Gateway};
+use fwd::Image;
+use fwd_worker::{Heartbeat, Progress};
+use parking_lot::Mutex;
+
+use super::announcements::Announcer;
+use crate::drivers::failover::Keeper;
+use crate::state::Shared;
+
+/// How often the thread looks at the workers while it waits for them.
+const POLL: Duration = Duration::from_micros(100);
+
+/// The way to the workers. Its lock is taken after the learner's and before the gateway's.
+pub(in crate::control) struct Images {
+    pub(in crate::control) mailboxes: fwd::Publisher,
+    /// As it was compiled. The first image has no leases, and so no standby entries.
+    newest: Option<Arc<Image>>,
+    keeper: Arc<Keeper>,
+}
+
+impl Images {
+    pub(in crate::control) const fn new(mailboxes: fwd::Publisher, keeper: Arc<Keeper>) -> Self {
+        Self { mailboxes, newest: None, keeper }
+    }
+
+    /// Publishes an image, of which the gateway knows by [`Event::Publishing`].
+    pub(in crate::control) fn publish(&mut self, image: &Arc<Image>) {
+        self.newest = Some(Arc::clone(image));
+        self.send(&self.keeper.ask(Gateway::failed_over));
+        if self.keeper.is_failing_over() {
+            self.keeper.wake_takeover();
+        }
+    }
+
+    fn send(&mut self, failed_over: &FailedOver) {
+        let Some(image) = &self.newest else { return };
+        if failed_over.is_empty() {
+            return self.mailboxes.publish(image);
+        }
+        let changed = image.failed_over(failed_over).inspect_err(|error| {
+            tracing::error!(%error, "the fail-over has to wait for a compile");
+        });
+        self.mailboxes.publish(&changed.map_or_else(|_| Arc::clone(image), Arc::new));
+    }
+}
+
+/// How far each worker was at some instant.
+pub(super) struct Marks(Vec<Progress>);
+
+impl Marks {
+    pub(super) fn new(workers: &[Heartbeat]) -> Self {
+        Self(workers.iter().map(Heartbeat::mark).collect())
+    }
+
+    /// Whether all have emptied their queues since.
+    pub(super) fn are_passed(&self, workers: &[Heartbeat]) -> bool {
+        workers.iter().zip(&self.0).all(|(worker, mark)| worker.progress().is_past(*mark))
+    }
+}
+
+/// What the takeover thread shares with the control thread.
+pub(super) struct Common {
+    pub(super) shared: Arc<Shared>,
+    pub(super) keeper: Arc<Keeper>,
+    pub(super) images: Arc<Mutex<Images>>,
+    pub(super) workers: Vec<Heartbeat>,
+    pub(super) announcer: Announcer,
+    pub(super) is_stopping: AtomicBool,
+}
+
+pub(super) fn spawn(common: Arc<Common>) -> std::io::Result<JoinHandle<()>> {
+    std::thread::Builder::new().name("sluice-takeover".to_owned()).spawn(move || {
+        common.keeper.attach_takeover(std::thread::current());
+        let mut marks = None;
+        while !common.is_stopping.load(Ordering::Acquire) {
+            turn(&common, &mut marks);
+            if common.keeper.is_failing_over() {
+                std::thread::park_timeout(POLL);
+            } else {
+                std::thread::park();
+            }
+        }
+    })
+}
+
+fn turn(common: &Common, marks: &mut Option<Marks>) {
+    let mut images = common.images.lock();
+    images.mailboxes.poll();
+    let actions = common.keeper.handle(Event::Standby(gateway::Progress {
+        tables: images.mailboxes.published(),
+        have_emptied_queues: marks.as_ref().is_some_and(|marks| marks.are_passed(&common.workers)),
+        are_current: images.mailboxes.is_current(),
+    }));
+    for action in &actions {
+        if let Action::FailOver(failed_over) = action {
+            images.send(failed_over);
+        }
+    }
+    drop(images);
+    for action in actions {
+        common.carry_out(action, marks);
+    }
+}

@@ -1,0 +1,73 @@
+//! An image as text that does not depend on where things lie in its arrays.
+
+use bridge_model::types::Fid;
+
+use super::{ClassEntry, ClassKind, ClassTable, FidImage, Image, InterfaceImage, MemberRange};
+
+impl Image {
+    /// Everything that is carried over from one image to the next, a line for each element. Images with equal listings
+    /// forward alike, whichever images they were built from.
+    pub fn listing(&self) -> Vec<String> {
+        let mut lines = Vec::new();
+        let mut before = None;
+        for fid in self.fids().filter(|fid| before.replace(self.fid(*fid)) != Some(self.fid(*fid)))
+        {
+            self.list_domain(fid, &mut lines);
+        }
+        for (at, interface) in self.interfaces.iter().enumerate() {
+            self.list_interface(&format!("interface {at}"), interface, &mut lines);
+            if let Some(transit) = usize::from(interface.transit).checked_sub(1) {
+                self.list_interface(&format!("transit {at}"), &self.transits[transit], &mut lines);
+            }
+        }
+        lines.extend(self.peers.iter().map(|peer| format!("{peer:?}")));
+        self.underlay.list(self, &mut lines);
+        lines.push(format!("{:?} {:?}", self.vid_bases, self.has_suppression));
+        lines
+    }
+
+    fn list_domain(&self, fid: Fid, lines: &mut Vec<String>) {
+        let image @ FidImage { members, .. } = self.fid(fid);
+        let rest = FidImage { members: MemberRange::EMPTY, flood: [0; 2], ..image };
+        lines.push(format!("fid {fid}: {rest:?} {:?}", self.fid_rules[fid.index()]));
+        lines.extend(members.numbers().map(|number| {
+            let (member, policy) = (self.member(members, number), self.policy(members, number));
+            format!("fid {fid} member {number}: {member:?} {policy:?}")
+        }));
+        for (first, count) in image.flood.into_iter().zip(image.flood_count) {
+            let list = self.floods[first as usize..].iter().take(usize::from(count));
+            let list: Vec<_> = list.map(|index| self.members[*index as usize]).collect();
+            lines.push(format!("fid {fid} floods to {list:?}"));
+        }
+    }
+
+    fn list_interface(&self, name: &str, interface: &InterfaceImage, lines: &mut Vec<String>) {
+        let InterfaceImage { tpid, other_tags, untagged_port, tagged_port, has_underlay, .. } =
+            interface;
+        lines.push(format!(
+            "{name}: {:?}",
+            (tpid, other_tags, untagged_port, tagged_port, has_underlay)
+        ));
+        self.list_class(name, interface.untagged, lines);
+        if *tpid != super::NO_TPID {
+            self.list_classes(name, &interface.classes, lines);
+        }
+    }
+
+    /// A run of equal classes is one line.
+    fn list_classes(&self, name: &str, classes: &ClassTable, lines: &mut Vec<String>) {
+        for vid in (0..classes.len()).filter(|vid| *vid == 0 || classes[vid - 1] != classes[*vid]) {
+            self.list_class(&format!("{name} VID {vid}"), classes[vid], lines);
+        }
+    }
+
+    fn list_class(&self, name: &str, class: ClassEntry, lines: &mut Vec<String>) {
+        if let ClassKind::Stacked(stack) = class.word.kind() {
+            return self.list_classes(name, &self.stacks[usize::from(stack)], lines);
+        }
+        let is_stale =
+            class.word.is_forward() && class.members != self.fid(class.word.fid()).members;
+        let rest = ClassEntry { members: MemberRange::EMPTY, ..class };
+        lines.push(format!("{name}: {rest:?}, stale: {is_stale}"));
+    }
+}
