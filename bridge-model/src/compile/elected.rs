@@ -14,10 +14,19 @@ pub(super) type Trunks<'a> = Vec<(&'a TrunkPort, &'a Name)>;
 /// What was elected.
 #[derive(Debug, Default)]
 pub(super) struct Elected<'a> {
-    /// The host of each linked VID of a gateway bridge.
-    pub(super) holders: BTreeMap<(&'a Name, VlanId), &'a Name>,
+    /// By gateway bridge. A VID is elected when it is asked for, so that a compile pays only for those that it needs.
+    candidates: BTreeMap<&'a Name, Vec<Candidate<'a>>>,
     /// By gateway bridge in mode `stp-transparent`.
     pub(super) trees: BTreeMap<&'a Name, Tree<'a>>,
+}
+
+#[derive(Debug)]
+struct Candidate<'a> {
+    /// The name under which it stands.
+    name: &'a Name,
+    host: &'a Name,
+    carried: VlanSet,
+    is_passed_over: bool,
 }
 
 /// Who forwards for a gateway bridge that leaves loops to the fabric's spanning tree.
@@ -41,7 +50,20 @@ pub fn forwarders<'a>(
     for (gateway, trunks) in candidates(topology) {
         elected.elect(topology, gateway, &trunks, passed_over);
     }
-    elected.holders
+    let mut holders = BTreeMap::new();
+    for (&gateway, candidates) in &elected.candidates {
+        let vids = union(candidates.iter().map(|one| &one.carried));
+        holders.extend(
+            vids.iter().filter_map(|vid| Some(((gateway, vid), elected.holder(gateway, vid)?))),
+        );
+    }
+    holders
+}
+
+fn union<'s>(sets: impl Iterator<Item = &'s VlanSet>) -> VlanSet {
+    let mut all = VlanSet::default();
+    sets.for_each(|vids| all.add(vids));
+    all
 }
 
 /// All trunks of the site that are administratively up and bound, whatever their carrier, by gateway bridge.
@@ -62,6 +84,21 @@ fn is_up(topology: &Topology, trunk: &TrunkPort) -> bool {
 }
 
 impl<'a> Elected<'a> {
+    /// The host that forwards a VID of a gateway bridge.
+    pub(super) fn holder(&self, gateway: &Name, vid: VlanId) -> Option<&'a Name> {
+        let mut carriers =
+            self.candidates.get(gateway)?.iter().filter(|one| one.carried.contains(vid));
+        let first = carriers.clone().filter(|one| !one.is_passed_over);
+        let winner = election::forwarder(vid, first.map(|one| one.name))
+            .or_else(|| election::forwarder(vid, carriers.clone().map(|one| one.name)))?;
+        carriers.rfind(|one| one.name == winner).map(|one| one.host)
+    }
+
+    /// The hosts that may be elected.
+    pub(super) fn hosts(&self) -> impl Iterator<Item = &'a Name> {
+        self.candidates.values().flatten().map(|one| one.host)
+    }
+
     /// The host of the trunk that wins the election among those that carry a VID forwards it. In mode `mlag` hosts
     /// stand for themselves, and in mode `stp-transparent` one is elected for the whole gateway bridge.
     pub(super) fn elect(
@@ -94,19 +131,13 @@ impl<'a> Elected<'a> {
         passed_over: &BTreeSet<Name>,
         name: impl Fn(&'a TrunkPort, &'a Name) -> &'a Name,
     ) {
-        let mut by_vid: BTreeMap<VlanId, BTreeMap<&Name, &'a Name>> = BTreeMap::new();
-        for (trunk, host) in trunks {
-            for vid in topology.carried_vids(trunk).iter() {
-                by_vid.entry(vid).or_default().insert(name(trunk, host), host);
-            }
-        }
-        for (vid, trunks) in by_vid {
-            let first = trunks.iter().filter(|(_, host)| !passed_over.contains(**host));
-            let winner = election::forwarder(vid, first.map(|(name, _)| *name))
-                .or_else(|| election::forwarder(vid, trunks.keys().copied()));
-            let host = winner.and_then(|winner| trunks.get(winner));
-            self.holders.extend(host.map(|host| ((gateway, vid), *host)));
-        }
+        let candidates = trunks.iter().map(|&(trunk, host)| Candidate {
+            name: name(trunk, host),
+            host,
+            carried: topology.carried_vids(trunk),
+            is_passed_over: passed_over.contains(host),
+        });
+        self.candidates.insert(gateway, candidates.collect());
     }
 
     fn elect_host(
@@ -127,11 +158,10 @@ impl<'a> Elected<'a> {
             return;
         };
         let carried = by_host.remove(host).unwrap_or_default();
-        let left_out =
-            by_host.values().flat_map(VlanSet::iter).filter(|vid| !carried.contains(*vid));
-        let (left_out, others) =
-            (left_out.collect(), by_host.keys().map(|host| (*host).clone()).collect());
+        let left_out = union(by_host.values()).difference(&carried);
+        let others = by_host.into_keys().cloned().collect();
         self.trees.insert(gateway, Tree { host, others: Hosts(others), left_out });
-        self.holders.extend(carried.iter().map(|vid| ((gateway, vid), host)));
+        self.candidates
+            .insert(gateway, vec![Candidate { name: host, host, carried, is_passed_over: false }]);
     }
 }

@@ -7,16 +7,16 @@ use std::collections::{BTreeMap, BTreeSet};
 use self::failover::PlannedStandby;
 use super::local::{Lease, Local, LocalTrunk};
 use super::policies::Policies;
-use super::underlay::LocalPeer;
+use super::underlay::{self, LocalPeer};
 use super::{
     CompileError, Domain, FidTable, Member, MemberRoute, Note, Numbering, Place, PushTags,
-    Redirect, TUNNEL_GROUP,
+    Redirect, StaticMacs, TUNNEL_GROUP, Tables, groups,
 };
 use crate::topology::{
     Ageing, Bridge, GatewayBridge, Kind, LinkKey, MacPolicy, ObjectRef, StaticMac, TrunkPort,
     VlanSet,
 };
-use crate::types::{InterfaceId, Name, PeerId, SegmentId, SharedVec, VlanId, Vni};
+use crate::types::{InterfaceId, Name, PeerId, SegmentId, VlanId, Vni};
 
 /// A place that a domain can send to at present.
 #[derive(Debug)]
@@ -83,7 +83,7 @@ enum Way {
     None,
 }
 
-/// Every learning domain of this host with its members, by name.
+/// The learning domains that are compiled, with their members, by name.
 #[derive(Debug)]
 pub(super) struct Plan {
     domains: BTreeMap<Domain, BTreeMap<Place, Planned>>,
@@ -126,7 +126,9 @@ impl Plan {
     }
 
     fn add_access_ports(&mut self, local: &Local<'_>) {
-        for access in &local.accesses {
+        for access in
+            local.accesses.iter().filter(|one| local.extent.bridges.contains(&one.bridge.name))
+        {
             let members = self.domain(bridge_domain(local, &access.bridge.name));
             if access.is_usable {
                 let (interface, push) = (access.interface, PushTags::None);
@@ -140,7 +142,7 @@ impl Plan {
     fn add_links(&mut self, local: &Local<'_>) {
         // The links of one bridge are numbered from 1: each is a split-horizon group.
         let mut groups: BTreeMap<&Name, u16> = BTreeMap::new();
-        for (key, link) in &local.topology.vlan_links {
+        for (key, link) in &local.links {
             let group = groups.entry(&link.bridge).or_default();
             *group = group.saturating_add(1).min(TUNNEL_GROUP - 1);
             let trunks = local
@@ -170,7 +172,7 @@ impl Plan {
                 linked.entry(gateway).or_insert_with(|| local.topology.linked_vids(gateway));
             let is_leased = local.rights.is_granted(gateway);
             let lease = if is_leased { Lease::Over } else { Lease::Valid };
-            for vid in trunk.transits(linked, lease) {
+            for vid in local.extent.among(gateway, &trunk.transits(linked, lease)).iter() {
                 let members = self.domain(Domain::Transit(gateway.clone(), vid));
                 if trunk.is_usable {
                     let key = LinkKey { gateway_bridge: gateway.clone(), vid, inner_vid: None };
@@ -190,18 +192,16 @@ impl Plan {
     fn add_peers(&mut self, local: &Local<'_>) {
         for (domain, members) in &mut self.domains {
             let Some((bridge, vni)) = tunnelled(local, domain) else { continue };
-            for (peer, id) in local.underlay.peers.iter().zip((0..).map(PeerId)) {
-                if is_member(local, bridge, peer) {
-                    let planned = Planned::new(Way::Tunnel { peer: id, vni }, &peer.port);
-                    members.insert(Place::Peer(peer.port.clone()), planned);
-                }
+            for (id, peer) in peers_of(local, bridge) {
+                let planned = Planned::new(Way::Tunnel { peer: id, vni }, &peer.port);
+                members.insert(Place::Peer(peer.port.clone()), planned);
             }
         }
     }
 
     /// Segments that this host does not forward, behind the host that does or may soon.
     fn add_distant_segments(&mut self, local: &Local<'_>) {
-        for (key, link) in &local.topology.vlan_links {
+        for (key, link) in &local.links {
             let domain = bridge_domain(local, &link.bridge);
             let Some((bridge, vni)) = tunnelled(local, &domain) else { continue };
             if local.view.fabric.has_chosen(bridge) {
@@ -213,7 +213,7 @@ impl Plan {
                 continue;
             }
             if let Some(peer) = local.hosts_of_segment(key).next() {
-                let port = &local.underlay.peers[peer.index()].port;
+                let port = &local.underlay.peers.list[peer.index()].port;
                 let mut planned = Planned::new(Way::Tunnel { peer, vni }, port);
                 planned.is_flooded_to = false;
                 planned.redirect = Redirect::of(local, key);
@@ -227,35 +227,43 @@ impl Plan {
     }
 
     /// Has every place numbered.
-    pub(super) fn number(&self, numbering: &mut Numbering) -> Result<(), CompileError> {
-        let unlearned = self.domains.iter().filter_map(|(domain, members)| {
-            let places = members.iter().filter(|(_, planned)| !planned.policy.learns());
-            let places: BTreeSet<Place> = places.map(|(place, _)| place.clone()).collect();
-            (!places.is_empty()).then(|| (domain.clone(), places))
-        });
-        numbering.assign_unlearned(unlearned.collect());
-        numbering.assign(&self.domains, |planned| &planned.port)
-    }
-
-    pub(super) fn build(&self, local: &Local<'_>, numbering: &Numbering) -> Vec<FidTable> {
-        let mut fids: Vec<FidTable> = Vec::new();
-        for (domain, members) in &self.domains {
-            let Some(fid) = numbering.fid_of(domain) else { continue };
-            let table = fid_table(local, numbering, domain, members);
-            let copies = if matches!(domain, Domain::Transparent(_)) {
-                usize::from(super::numbering::TRANSPARENT_WIDTH)
-            } else {
-                1
-            };
-            let end = fid.index() + copies;
-            if fids.len() < end {
-                fids.resize(end, FidTable::default());
-            }
-            if let Some(slots) = fids.get_mut(fid.index()..end) {
-                slots.fill(table);
+    pub(super) fn number(
+        &self,
+        local: &Local<'_>,
+        numbering: &mut Numbering,
+    ) -> Result<(), CompileError> {
+        let moved = numbering.assign_ports(local.bindings())?;
+        for domain in local.extent.domains(numbering) {
+            if !self.domains.contains_key(&domain) {
+                numbering.retire_domain(&domain);
             }
         }
-        fids
+        for (domain, members) in &self.domains {
+            let unlearned = members.iter().filter(|(_, planned)| !planned.policy.learns());
+            let unlearned: BTreeSet<Place> = unlearned.map(|(place, _)| place.clone()).collect();
+            numbering.assign(domain, members, |planned| &planned.port, unlearned, &moved)?;
+        }
+        Ok(())
+    }
+
+    /// Writes the domains, with their VNIs and flood groups.
+    pub(super) fn write(&self, local: &Local<'_>, numbering: &Numbering, tables: &mut Tables) {
+        let Tables { fids, underlay, .. } = tables;
+        for (domain, members) in &self.domains {
+            let Some(fid) = numbering.fid_of(domain) else { continue };
+            let mut table = fid_table(local, numbering, domain, members);
+            if !table.is_transit
+                && let Some(bridge) = local.topology.bridges.get(domain.owner())
+            {
+                underlay.vnis.extend(underlay::vni(local, numbering, bridge, &table));
+                groups::add(local, bridge, &mut table, underlay);
+            }
+            fids.fill(fids.len()..fid.index(), FidTable::default());
+            fids.fill(domain.indices(fid), table);
+        }
+        while fids.last().is_some_and(|last| last.owner.is_none()) {
+            fids.remove_last();
+        }
     }
 }
 
@@ -266,16 +274,22 @@ fn tunnelled<'a>(local: &Local<'a>, domain: &Domain) -> Option<(&'a Bridge, Vni)
     Some((bridge, bridge.vni?))
 }
 
-/// Whether frames of a bridge go to a peer: a host that has something of the bridge, or a foreign
-/// endpoint that carries it. One that is down is nowhere.
-fn is_member(local: &Local<'_>, bridge: &Bridge, peer: &LocalPeer<'_>) -> bool {
-    let is_there = match peer.tunnel {
-        Some(tunnel) => tunnel.bridges.contains(&bridge.name),
-        None if local.view.fabric.has_chosen(bridge) => false,
-        None if peer.is_sibling() => true,
-        None => local.presence.get(&bridge.name).is_some_and(|hosts| hosts.contains(peer.name)),
-    };
-    is_there && !local.view.peers_down.contains(peer.name)
+/// The peers that frames of a bridge go to: hosts that have something of the bridge, and foreign
+/// endpoints that carry it. One that is down is nowhere.
+fn peers_of<'l>(
+    local: &'l Local<'_>,
+    bridge: &Bridge,
+) -> impl Iterator<Item = (PeerId, &'l LocalPeer)> {
+    let mut hosts =
+        local.hosts_of(bridge, |key| local.rights.receivers(&key.gateway_bridge, key.vid));
+    hosts.extend(&local.underlay.peers.siblings);
+    if local.view.fabric.has_chosen(bridge) {
+        hosts.clear();
+    }
+    let names = hosts.into_iter().chain(local.index.tunnels_of_bridge(&bridge.name));
+    let up = names.filter(|name| !local.view.peers_down.contains(*name));
+    let ids = up.filter_map(|name| local.underlay.peer_id(name));
+    ids.map(|id| (id, &local.underlay.peers.list[id.index()]))
 }
 
 /// The place of a VID, or a pair, of a trunk that forwards it.
@@ -326,7 +340,7 @@ fn fid_table(
         }
         members[member.index()] = found;
         if let Way::Tunnel { peer, .. } = planned.way {
-            let mtu = local.underlay.peers.get(peer.index()).and_then(LocalPeer::inner_mtu);
+            let mtu = local.underlay.peers.list.get(peer.index()).and_then(LocalPeer::inner_mtu);
             tunnel_mtu = tunnel_mtu.into_iter().chain(mtu).min();
         }
         standby.extend(planned.standby(member, numbering));
@@ -349,30 +363,31 @@ fn fid_table(
     }
 }
 
-/// The static MACs in force here, and notes on those that are not although they concern this host: their
+/// Adds the static MACs of a bridge that are in force here. Returns notes on the others that concern this host: their
 /// port is bound here, or their bridge is here.
-pub(super) fn static_macs(
+pub(super) fn add_static_macs(
     local: &Local<'_>,
     numbering: &Numbering,
-) -> (super::StaticMacs, Vec<Note>) {
-    let here = local.bindings();
-    let mut in_force = super::StaticMacs::new();
+    bridge: &Name,
+    in_force: &mut StaticMacs,
+) -> Vec<Note> {
     let mut notes = Vec::new();
-    for (key, entry) in &local.topology.static_macs {
+    for entry in local.topology.statics_of(bridge) {
+        let key = &entry.key;
         let place = static_place(local, entry);
         let fid = numbering.fid_of_bridge(&key.bridge, key.payload_vid);
         let domain = bridge_domain(local, &key.bridge);
         let member = place.as_ref().and_then(|place| numbering.member_of(&domain, place));
         if let (Some(fid), Some(member)) = (fid, member) {
             in_force.insert((fid, key.mac), member);
-        } else if here.contains_key(&entry.port)
+        } else if numbering.port_id(&entry.port).is_some()
             || fid.is_some() && !matches!(place, Some(Place::Access(_)))
         {
             let (entry, port) = (ObjectRef::new(Kind::StaticMac, key), entry.port.clone());
             notes.push(Note::StaticNotInForce { entry, port });
         }
     }
-    (in_force, notes)
+    notes
 }
 
 /// The place that a static MAC names. An access port of another host is behind that host. What is in a
@@ -402,16 +417,4 @@ fn static_place(local: &Local<'_>, entry: &StaticMac) -> Option<Place> {
         Some(binding) if binding.host != *here => Place::Peer(Name::of_peer(&binding.host)),
         _ => Place::Access(entry.port.clone()),
     })
-}
-
-/// What IPv6 needs of every link (RFC 8200 section 5), in octets.
-const IPV6_MIN_MTU: u16 = 1280;
-
-/// Notes on bridges whose tunnels are too narrow for IPv6.
-pub(super) fn notes(fids: &SharedVec<FidTable>) -> impl Iterator<Item = Note> {
-    // A transparent bridge has many domains, which have the same tunnels.
-    let mtus: BTreeMap<&Name, u16> =
-        fids.iter().filter_map(|fid| Some((fid.owner.as_ref()?, fid.tunnel_mtu?))).collect();
-    let narrow = mtus.into_iter().filter(|(_, mtu)| *mtu < IPV6_MIN_MTU);
-    narrow.map(|(bridge, mtu)| Note::TooNarrowForIpv6 { bridge: bridge.clone(), mtu })
 }

@@ -1,11 +1,11 @@
 //! Flood groups: one copy to a multicast group of the underlay in place of one to each external VTEP
 //! (forwarding rules G1 to G5).
 
-use std::collections::{BTreeMap, BTreeSet};
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 
 use super::local::Local;
-use super::{MemberRoute, PathTable, PeerTable, Tables, UnderlayTable};
+use super::{FidTable, MemberRoute, PathTable, PeerTable, UnderlayTable};
 use crate::topology::Bridge;
 use crate::types::{MemberId, Name, PeerId, SharedMap, UnderlayId, Vni};
 
@@ -30,59 +30,55 @@ pub struct FloodGroup {
     pub takes_unknown_unicast: bool,
 }
 
-/// A bridge, and the external VTEPs that get its floods by its group.
-struct Listeners<'a> {
-    bridge: &'a Bridge,
-    peers: BTreeSet<PeerId>,
-}
-
-/// Adds the groups to finished tables, and takes the VTEPs that listen to them out of the flood lists.
-pub(super) fn add(local: &Local<'_>, tables: &mut Tables) {
-    let mut bridges: BTreeMap<&Name, Listeners<'_>> = BTreeMap::new();
-    for (peer, id) in local.underlay.peers.iter().zip((0..).map(PeerId)) {
-        let Some(tunnel) = peer.tunnel else { continue };
-        for bridge in local.topology.flooded_by_group(tunnel) {
-            let new = || Listeners { bridge, peers: BTreeSet::new() };
-            bridges.entry(&bridge.name).or_insert_with(new).peers.insert(id);
-        }
-    }
-    let mut groups = FloodGroups::default();
-    for (vni, group) in bridges.values().filter_map(|one| group_of(&tables.underlay, one)) {
-        groups.joined.extend(group.paths.iter().map(|path| (path.link, group.remote)));
-        groups.by_vni.insert(vni, group);
-    }
-    if groups.by_vni.is_empty() {
+/// Adds the group of a bridge, and takes the VTEPs that listen to it out of the flood list.
+pub(super) fn add(
+    local: &Local<'_>,
+    bridge: &Bridge,
+    fid: &mut FidTable,
+    underlay: &mut UnderlayTable,
+) {
+    if bridge.flood_group.is_none() {
         return;
     }
-    groups.hosts = local.topology.hosts.values().flat_map(|host| host.vtep.addresses()).collect();
-    for index in 0..tables.fids.len() {
-        let fid = &mut tables.fids[index];
-        if fid.is_transit {
-            continue;
-        }
-        let Some(listeners) = fid.owner.as_ref().and_then(|owner| bridges.get(owner)) else {
-            continue;
-        };
-        let takes_unknown_unicast = listeners.bridge.mac_policy.flood_unknown_unicast;
-        let vni = listeners.bridge.vni.filter(|vni| groups.by_vni.contains_key(vni));
-        fid.flood_group = vni.map(|vni| FloodGroup { vni, takes_unknown_unicast });
-        let listens = |member: &MemberId| match fid.members.get(member.index()).map(|m| m.route) {
-            Some(MemberRoute::Tunnel { peer, .. }) => listeners.peers.contains(&peer),
-            _ => false,
-        };
-        if fid.flood_group.is_some() {
-            fid.flood.retain(|member| !listens(member));
-        }
+    let joins = |name: &&Name| local.topology.joins_group(&local.topology.tunnels[*name], bridge);
+    let tunnels = local.index.tunnels_of_bridge(&bridge.name).filter(joins);
+    let mut listeners: Vec<PeerId> =
+        tunnels.filter_map(|name| local.underlay.peer_id(name)).collect();
+    let Some((vni, group)) = group_of(underlay, bridge, &listeners) else { return };
+    underlay.groups.by_vni.insert(vni, group);
+    let takes_unknown_unicast = bridge.mac_policy.flood_unknown_unicast;
+    fid.flood_group = Some(FloodGroup { vni, takes_unknown_unicast });
+    listeners.sort_unstable();
+    let listens = |member: &MemberId| match fid.members.get(member.index()).map(|m| m.route) {
+        Some(MemberRoute::Tunnel { peer, .. }) => listeners.binary_search(&peer).is_ok(),
+        _ => false,
+    };
+    fid.flood.retain(|member| !listens(member));
+}
+
+/// Works out what follows from the groups of all bridges.
+pub(super) fn join(local: &Local<'_>, groups: &mut FloodGroups) {
+    let all = groups.by_vni.values();
+    groups.joined =
+        all.flat_map(|group| group.paths.iter().map(|path| (path.link, group.remote))).collect();
+    if groups.by_vni.is_empty() {
+        groups.hosts.clear();
+    } else if groups.hosts.is_empty() {
+        groups.hosts =
+            local.topology.hosts.values().flat_map(|host| host.vtep.addresses()).collect();
     }
-    tables.underlay.groups = groups;
 }
 
 /// The group of a bridge that is up on this host, if a path leads to one of its VTEPs. It uses one link
 /// only: a host that joined on two would get every flood twice.
-fn group_of(underlay: &UnderlayTable, listeners: &Listeners<'_>) -> Option<(Vni, PeerTable)> {
-    let (vni, address) = listeners.bridge.vni.zip(listeners.bridge.flood_group)?;
+fn group_of(
+    underlay: &UnderlayTable,
+    bridge: &Bridge,
+    listeners: &[PeerId],
+) -> Option<(Vni, PeerTable)> {
+    let (vni, address) = bridge.vni.zip(bridge.flood_group)?;
     underlay.vnis.get(&vni).filter(|bridge| bridge.is_up)?;
-    let peers = listeners.peers.iter().filter_map(|peer| underlay.peers.get(peer.index()));
+    let peers = listeners.iter().filter_map(|peer| underlay.peers.get(peer.index()));
     let paths = peers.flat_map(|peer| peer.paths.iter().map(move |path| (path.link, peer)));
     let (link, peer) = paths.min_by_key(|(link, _)| *link)?;
     let table = underlay.links.get(link.index())?;

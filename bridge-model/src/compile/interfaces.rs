@@ -14,8 +14,26 @@ use crate::catalog::reason::DropReason;
 use crate::topology::{LinkKey, VlanLink, VlanSet};
 use crate::types::{InterfaceId, Name, PortId, SharedVec, Tpid, VlanId};
 
-/// The tables of all interfaces, by number.
-pub(super) fn build(local: &Local<'_>, numbering: &Numbering) -> Vec<InterfaceTable> {
+/// The classes of each trunk that is up, with and without its lease.
+pub(super) type TrunkClasses = BTreeMap<(Name, Lease), VidClasses>;
+
+const UNKNOWN: Class = Class::Drop(DropReason::VlanUnknown);
+
+/// Brings the classes of trunks up to date, and with them the tables of all interfaces.
+pub(super) fn update(
+    local: &Local<'_>,
+    numbering: &Numbering,
+    classes: &mut TrunkClasses,
+    tables: &mut Vec<InterfaceTable>,
+) {
+    for trunk in local.trunks.iter().filter(|trunk| trunk.is_up) {
+        let outlasts_lease =
+            trunk.gateway.transits() && local.rights.is_granted(&trunk.gateway.name);
+        for lease in [Lease::Valid].into_iter().chain(outlasts_lease.then_some(Lease::Over)) {
+            let updated = Builder { local, numbering, classes, lease }.updated_classes(trunk);
+            classes.insert((trunk.trunk.name.clone(), lease), updated);
+        }
+    }
     let trunks: BTreeMap<InterfaceId, _> = local
         .trunks
         .iter()
@@ -24,22 +42,28 @@ pub(super) fn build(local: &Local<'_>, numbering: &Numbering) -> Vec<InterfaceTa
     let accesses: BTreeMap<InterfaceId, _> =
         local.accesses.iter().map(|access| (access.interface, access)).collect();
     let ids = (0_u16..).map(InterfaceId);
-    local
-        .view
-        .interfaces
-        .iter()
-        .zip(ids)
-        .map(|(view, id)| {
-            let builder = Builder { local, numbering, lease: Lease::Valid };
-            let ports =
-                Ports { id, trunk: trunks.get(&id).copied(), access: accesses.get(&id).copied() };
-            builder.interface(view, ports)
-        })
-        .collect()
+    let builder = Builder { local, numbering, classes, lease: Lease::Valid };
+    for (view, id) in local.view.interfaces.iter().zip(ids) {
+        let ports =
+            Ports { id, trunk: trunks.get(&id).copied(), access: accesses.get(&id).copied() };
+        let table = builder.interface(view, ports);
+        match tables.get_mut(id.index()) {
+            // Readers compare what is shared faster.
+            Some(old) if *old == table => {}
+            Some(old) => *old = table,
+            None => tables.push(table),
+        }
+    }
 }
 
-/// The ports of this host, by number.
-pub(super) fn build_ports(local: &Local<'_>, numbering: &Numbering) -> SharedVec<PortTable> {
+/// Rewrites the ports whose numbers had other names, and the `local_ports`, which are no peers, old and new.
+pub(super) fn update_ports(
+    local: &Local<'_>,
+    numbering: &Numbering,
+    old_names: &SharedVec<Name>,
+    local_ports: &mut Vec<PortId>,
+    ports: &mut SharedVec<PortTable>,
+) {
     let mut by_name: BTreeMap<&Name, PortTable> = BTreeMap::new();
     for trunk in &local.trunks {
         let port = PortTable {
@@ -66,11 +90,23 @@ pub(super) fn build_ports(local: &Local<'_>, numbering: &Numbering) -> SharedVec
     }
     // A peer is on no interface of its own, and nothing is behind a number whose port is gone.
     let nowhere = |name: &Name| unlimited(name, InterfaceId::default());
-    numbering
-        .port_names()
-        .iter()
-        .map(|name| by_name.remove(name).unwrap_or_else(|| nowhere(name)))
-        .collect()
+    let names = numbering.port_names();
+    let before = std::mem::replace(
+        local_ports,
+        by_name.keys().filter_map(|name| numbering.port_id(name)).collect(),
+    );
+    for at in
+        names.changed(old_names).chain(before.iter().chain(&*local_ports).map(|id| id.index()))
+    {
+        let Some(name) = names.get(at) else { continue };
+        let port = by_name.get(name).cloned().unwrap_or_else(|| nowhere(name));
+        if ports.get(at) != Some(&port) {
+            ports.fill(at..at + 1, port);
+        }
+    }
+    while ports.len() > names.len() {
+        ports.remove_last();
+    }
 }
 
 fn unlimited(name: &Name, interface: InterfaceId) -> PortTable {
@@ -94,6 +130,7 @@ struct Ports<'a> {
 struct Builder<'a> {
     local: &'a Local<'a>,
     numbering: &'a Numbering,
+    classes: &'a TrunkClasses,
     lease: Lease,
 }
 
@@ -247,44 +284,55 @@ impl Builder<'_> {
     }
 
     fn trunk_classes(&self, trunk: &LocalTrunk<'_>) -> TaggedClasses {
-        if !trunk.is_up {
-            return TaggedClasses::All(Class::Drop(DropReason::AdminDown));
+        match self.known_classes(trunk) {
+            Some(classes) => TaggedClasses::Trunk { tpid: trunk.trunk.tpid, classes },
+            None => TaggedClasses::All(Class::Drop(DropReason::AdminDown)),
         }
-        let unknown = Class::Drop(DropReason::VlanUnknown);
-        let mut classes = VidClasses::uniform(unknown.clone());
-        let linked = self.local.topology.linked_vids(&trunk.gateway.name);
-        let transit: VlanSet = trunk.transits(&linked, self.lease).collect();
-        for vid in transit.iter() {
+    }
+
+    fn known_classes(&self, trunk: &LocalTrunk<'_>) -> Option<VidClasses> {
+        self.classes.get(&(trunk.trunk.name.clone(), self.lease)).cloned()
+    }
+
+    /// The classes of the previous compile, without the VIDs that are compiled and the QinQ pairs that are gone.
+    fn kept_classes(&self, trunk: &LocalTrunk<'_>) -> VidClasses {
+        let Some(mut classes) = self.known_classes(trunk) else {
+            return VidClasses::uniform(UNKNOWN);
+        };
+        let (extent, gateway) = (self.local.extent, &trunk.gateway.name);
+        for vid in extent.vids.get(gateway).into_iter().flat_map(VlanSet::iter) {
+            classes.set(vid, UNKNOWN);
+        }
+        for key in extent.removed_from(gateway) {
+            if matches!(classes.get(key.vid), Class::Stacked(_)) {
+                set_link(&mut classes, key, UNKNOWN);
+            }
+        }
+        classes
+    }
+
+    fn updated_classes(&self, trunk: &LocalTrunk<'_>) -> VidClasses {
+        let (extent, gateway) = (self.local.extent, &trunk.gateway.name);
+        let mut classes = self.kept_classes(trunk);
+        let transit = trunk.transits(&self.local.topology.linked_vids(gateway), self.lease);
+        for vid in extent.among(gateway, &transit).iter() {
             let domain = Domain::Transit(trunk.gateway.name.clone(), vid);
             // A trunk that cannot be used is no member.
             let class = self.member(&domain, trunk, vid, None);
             classes.set(vid, class.unwrap_or(Class::Drop(DropReason::TrunkStandby)));
         }
-        let mut pairs: BTreeMap<VlanId, VidClasses> = BTreeMap::new();
-        for link in self.local.topology.links_of(&trunk.gateway.name) {
-            let vid = link.key.vid;
-            if !trunk.carried.contains(vid) || transit.contains(vid) {
-                continue;
+        for link in self.local.links_of_gateway(gateway) {
+            if trunk.carried.contains(link.key.vid) && !transit.contains(link.key.vid) {
+                set_link(&mut classes, &link.key, self.link_class(trunk, link));
             }
-            let class = self.link_class(trunk, link);
-            match link.key.inner_vid {
-                None => classes.set(vid, class),
-                Some(inner) => pairs
-                    .entry(vid)
-                    .or_insert_with(|| VidClasses::uniform(unknown.clone()))
-                    .set(inner, class),
-            }
-        }
-        for (vid, inner) in pairs {
-            classes.set(vid, Class::Stacked(Box::new(inner)));
         }
         if let Some(shut) = trunk.shut {
-            let carried = self.local.topology.carried_vids(trunk.trunk);
+            let carried = extent.among(gateway, &self.local.topology.carried_vids(trunk.trunk));
             for (vid, reason) in carried.iter().filter_map(|vid| Some((vid, shut.of_vid(vid)?))) {
                 classes.set(vid, Class::Drop(reason));
             }
         }
-        TaggedClasses::Trunk { tpid: trunk.trunk.tpid, classes }
+        classes
     }
 
     fn link_class(&self, trunk: &LocalTrunk<'_>, link: &VlanLink) -> Class {
@@ -312,4 +360,15 @@ impl Builder<'_> {
         let member = self.numbering.member_of(domain, &place)?;
         Some(Class::Forward { fid, member })
     }
+}
+
+/// Sets the class of a VID, or of one of its QinQ pairs.
+fn set_link(classes: &mut VidClasses, key: &LinkKey, class: Class) {
+    let Some(inner) = key.inner_vid else { return classes.set(key.vid, class) };
+    let mut pairs = match classes.get(key.vid) {
+        Class::Stacked(pairs) => pairs.clone(),
+        _ => Box::new(VidClasses::uniform(UNKNOWN)),
+    };
+    pairs.set(inner, class);
+    classes.set(key.vid, Class::Stacked(pairs));
 }

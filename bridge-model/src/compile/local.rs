@@ -2,17 +2,20 @@
 //! used, and who forwards which VLAN.
 
 use std::collections::{BTreeMap, BTreeSet};
+use std::sync::Arc;
 
-use super::rights::{self, Rights};
+use super::extent::Extent;
+use super::rights::Rights;
+use super::transit::LinkGaps;
 use super::underlay::Underlay;
-use super::{HostView, Hosts, Link, Note, Shut};
+use super::{HostView, Link, Note, Shut};
 use crate::catalog::reason::DropReason;
 use crate::election;
 use crate::topology::{
-    AccessPort, Binding, Bridge, GatewayBridge, Kind, Lag, LinkKey, ObjectRef, RedundancyMode,
-    Topology, TrunkPort, VlanSet,
+    AccessPort, Binding, Bridge, GatewayBridge, Index, Kind, Lag, LinkKey, ObjectRef,
+    RedundancyMode, Topology, TrunkPort, VlanLink, VlanSet,
 };
-use crate::types::{InterfaceId, Name, PeerId, SegmentId, VlanId};
+use crate::types::{InterfaceId, Name, PeerId, SegmentId, SharedMap, VlanId};
 
 /// A trunk that is bound to an interface of this host, or to an aggregation of some.
 #[derive(Debug)]
@@ -42,7 +45,7 @@ pub(super) struct LocalTrunk<'a> {
 }
 
 /// Whether a trunk still has the right to forward that the tables were made for.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Lease {
     /// It has.
     Valid,
@@ -58,10 +61,12 @@ impl LocalTrunk<'_> {
 
     /// The VIDs that pass from trunk to trunk and meet no bridge here: those without a link, and those that
     /// another host forwards. The fabric may have cut every other way for them.
-    pub(super) fn transits(&self, linked: &VlanSet, lease: Lease) -> impl Iterator<Item = VlanId> {
-        let vids = self.carried.iter().filter(|_| self.gateway.transits());
-        let forwards = move |vid| lease == Lease::Valid && self.forwards.contains(vid);
-        vids.filter(move |vid| !(linked.contains(*vid) && forwards(*vid)))
+    pub(super) fn transits(&self, linked: &VlanSet, lease: Lease) -> VlanSet {
+        match lease {
+            _ if !self.gateway.transits() => VlanSet::default(),
+            Lease::Valid => self.carried.difference(&linked.intersection(&self.forwards)),
+            Lease::Over => self.carried.clone(),
+        }
     }
 }
 
@@ -91,26 +96,35 @@ pub(super) struct Local<'a> {
     /// Links, peers and the ways to them.
     pub(super) underlay: Underlay<'a>,
     pub(super) rights: Rights<'a>,
-    /// The hosts where each bridge has something to send to, this one included.
-    pub(super) presence: BTreeMap<&'a Name, BTreeSet<&'a Name>>,
+    pub(super) index: Arc<Index>,
+    /// What is compiled.
+    pub(super) extent: &'a Extent,
+    /// The VLAN links of its bridges.
+    pub(super) links: BTreeMap<&'a LinkKey, &'a VlanLink>,
     segments: BTreeMap<&'a LinkKey, SegmentId>,
     waiting: Vec<Note>,
 }
 
 impl<'a> Local<'a> {
-    pub(super) fn new(topology: &'a Topology, view: &'a HostView) -> Self {
-        let rights = Rights::new(topology, view);
+    /// `elected` has the VIDs of each trunk from the previous compile, and is brought up to date.
+    pub(super) fn new(
+        topology: &'a Topology,
+        view: &'a HostView,
+        extent: &'a Extent,
+        underlay: Underlay<'a>,
+        elected: &mut BTreeMap<Name, VlanSet>,
+    ) -> Self {
         let mut local = Self {
             topology,
             view,
             trunks: Vec::new(),
             accesses: Vec::new(),
-            underlay: Underlay::new(topology, view),
-            presence: rights::presence(topology, |key, hosts| {
-                hosts.extend(rights.receivers(&key.gateway_bridge, key.vid));
-            }),
-            rights,
-            segments: topology.segments(),
+            underlay,
+            rights: Rights::new(topology, view),
+            index: topology.index(),
+            extent,
+            links: BTreeMap::new(),
+            segments: BTreeMap::new(),
             waiting: Vec::new(),
         };
         let ids: BTreeMap<&Name, InterfaceId> = view
@@ -147,7 +161,13 @@ impl<'a> Local<'a> {
                 });
             }
         }
-        for port in topology.access_ports.values() {
+        let mut ports: Vec<&AccessPort> = local
+            .index
+            .ports_of_host(&view.host)
+            .map(|port| &topology.access_ports[port])
+            .collect();
+        ports.sort_by_key(|port| &port.name);
+        for port in ports {
             let bound = port
                 .binding
                 .as_ref()
@@ -166,8 +186,41 @@ impl<'a> Local<'a> {
                 });
             }
         }
-        local.elect();
+        for bridge in &extent.bridges {
+            let links: Vec<&VlanLink> = local.links_of_bridge(bridge).collect();
+            let ids = (1..=SegmentId::MAX.0).map(SegmentId);
+            local.segments.extend(links.iter().map(|link| &link.key).zip(ids));
+            local.links.extend(links.into_iter().map(|link| (&link.key, link)));
+        }
+        local.elect(elected);
         local
+    }
+
+    /// The VLAN links of a bridge, ascending.
+    pub(super) fn links_of_bridge(&self, bridge: &Name) -> impl Iterator<Item = &'a VlanLink> {
+        self.index.links_of_bridge(bridge).map(|key| &self.topology.vlan_links[key])
+    }
+
+    /// The VLAN links of a gateway bridge that are compiled, ascending.
+    pub(super) fn links_of_gateway(&self, gateway: &Name) -> impl Iterator<Item = &'a VlanLink> {
+        self.links.values().copied().filter(move |link| link.key.gateway_bridge == *gateway)
+    }
+
+    /// The hosts where a bridge has something to send to: an access port that is administratively up, or one of its VLAN
+    /// links, whose hosts `reach` names.
+    pub(super) fn hosts_of<I: Iterator<Item = &'a Name>>(
+        &self,
+        bridge: &Bridge,
+        reach: impl Fn(&'a LinkKey) -> I,
+    ) -> BTreeSet<&Name> {
+        let mut hosts: BTreeSet<&Name> =
+            self.links_of_bridge(&bridge.name).flat_map(|link| reach(&link.key)).collect();
+        for (host, port) in self.index.bound_ports(&bridge.name) {
+            if !hosts.contains(host) && self.topology.access_ports[port].admin.is_up() {
+                hosts.insert(host);
+            }
+        }
+        hosts
     }
 
     fn resolve(
@@ -224,7 +277,7 @@ impl<'a> Local<'a> {
     /// Gives each usable trunk its right to forward, of the VIDs for which this host has it: in mode
     /// `lease` to one trunk per VID, otherwise to all that are here. In mode `mlag` that is needed for
     /// floods alone.
-    fn elect(&mut self) {
+    fn elect(&mut self, elected: &mut BTreeMap<Name, VlanSet>) {
         let mut rights: Vec<VlanSet> = Vec::with_capacity(self.trunks.len());
         for local in &self.trunks {
             let rivals: Vec<&LocalTrunk<'_>> = self
@@ -243,8 +296,16 @@ impl<'a> Local<'a> {
                 RedundancyMode::StpTransparent | RedundancyMode::Mlag => true,
             };
             let may = |vid: &VlanId| self.rights.is_here(&local.gateway.name, *vid);
-            let won = local.carried.iter().filter(|vid| may(vid) && wins(vid));
-            rights.push(if local.is_usable { won.collect() } else { VlanSet::default() });
+            let won = elected.entry(local.trunk.name.clone()).or_default();
+            if local.is_usable
+                && let Some(vids) = self.extent.vids.get(&local.gateway.name)
+            {
+                *won = won.difference(vids);
+                won.extend(
+                    vids.intersection(&local.carried).iter().filter(|vid| may(vid) && wins(vid)),
+                );
+            }
+            rights.push(won.clone());
         }
         for (local, rights) in self.trunks.iter_mut().zip(rights) {
             let is_shared = local.gateway.mode == RedundancyMode::Mlag;
@@ -262,7 +323,10 @@ impl<'a> Local<'a> {
                 let sets =
                     [&mut local.carried, &mut local.forwards, &mut local.takes, &mut local.floods];
                 for vids in sets {
-                    vids.retain(|vid| shut.of_vid(vid).is_none());
+                    if shut.port.is_some() {
+                        *vids = VlanSet::default();
+                    }
+                    shut.vids.keys().for_each(|vid| vids.remove(*vid));
                 }
             }
         }
@@ -284,44 +348,18 @@ impl<'a> Local<'a> {
 
     /// The ports that are here, each with what it is bound to: the name of its interface or of its
     /// aggregation, or the address of a peer.
-    pub(super) fn bindings(&self) -> BTreeMap<Name, String> {
+    pub(super) fn bindings(&self) -> SharedMap<Name, String> {
         let named = |id| self.view.interface(id).map(|interface| interface.name.to_string());
         let trunks = self.trunks.iter().map(|local| {
             let lag = local.lag.map(|lag| ObjectRef::new(Kind::Lag, &lag.name).to_string());
             (&local.trunk.name, lag.or_else(|| named(local.interface)))
         });
         let accesses = self.accesses.iter().map(|local| (&local.port.name, named(local.interface)));
-        trunks
-            .chain(accesses)
-            .filter_map(|(port, bound)| Some((port.clone(), bound?)))
-            .chain(self.underlay.bindings())
-            .collect()
-    }
-
-    /// Bridges that are here and on other hosts, which no tunnel joins. Hosts that may come to forward a VLAN
-    /// count: leases are given after a change, and its author should hear of this before.
-    fn note_separated(&self, notes: &mut Vec<Note>) {
-        let here = &self.view.host;
-        let presence = rights::presence(self.topology, |key, hosts| {
-            hosts.extend(self.rights.candidates(&key.gateway_bridge, key.vid));
-        });
-        for (bridge, hosts) in presence.iter().filter(|(_, hosts)| hosts.contains(here)) {
-            let has_vni = self.topology.bridges.get(*bridge).is_some_and(|b| b.vni.is_some());
-            let apart = |host: &&&Name| {
-                **host != here && !(has_vni && self.underlay.peer_id(host).is_some())
-            };
-            let others: Vec<Name> =
-                hosts.iter().filter(apart).map(|host| (*host).clone()).collect();
-            let (bridge, others) = ((*bridge).clone(), Hosts(others));
-            if others.0.is_empty() {
-                continue;
-            }
-            notes.push(if has_vni {
-                Note::NoCommonZone { bridge, others }
-            } else {
-                Note::NoVni { bridge, others }
-            });
-        }
+        let mut bindings = self.underlay.bindings();
+        bindings.extend(
+            trunks.chain(accesses).filter_map(|(port, bound)| Some((port.clone(), bound?))),
+        );
+        bindings
     }
 
     /// That one host alone forwards for a gateway bridge of which several have trunks, this one too.
@@ -336,14 +374,15 @@ impl<'a> Local<'a> {
         })
     }
 
-    pub(super) fn notes(&self) -> Vec<Note> {
-        let mut notes = Vec::new();
+    pub(super) fn note_host(&self, notes: &mut Vec<Note>) {
         if !self.topology.hosts.contains_key(&self.view.host) {
             notes.push(Note::HostUnknown { host: self.view.host.clone() });
         }
         notes.extend(self.waiting.iter().cloned());
-        self.underlay.notes(&mut notes);
-        self.note_separated(&mut notes);
+        self.underlay.notes(notes);
+    }
+
+    pub(super) fn note_gateways(&self, gaps: &LinkGaps, notes: &mut Vec<Note>) {
         for gateway in self.topology.gateway_bridges.values() {
             let trunks = self.trunks.iter().filter(|local| local.gateway.name == gateway.name);
             let (trunks, gateway_bridge) = (trunks.count(), gateway.name.clone());
@@ -356,7 +395,7 @@ impl<'a> Local<'a> {
             {
                 notes.push(Note::TreeWithoutTransit { gateway_bridge });
             }
-            notes.extend(super::transit::note(self, gateway));
+            notes.extend(super::transit::note(self, gateway, gaps));
             notes.extend(self.note_tree(gateway));
         }
         for local in &self.trunks {
@@ -368,6 +407,5 @@ impl<'a> Local<'a> {
                 notes.push(Note::NativeUnlinked { trunk, vid });
             }
         }
-        notes
     }
 }

@@ -1,7 +1,9 @@
 //! Topology to tables: what one host's data plane needs to know, as plain data.
 
+mod compilation;
 mod elected;
 mod error;
+mod extent;
 mod fids;
 mod groups;
 mod interfaces;
@@ -9,6 +11,7 @@ mod lags;
 mod learned;
 mod local;
 mod mirrors;
+mod notes;
 mod numbering;
 mod passing;
 mod policies;
@@ -26,6 +29,7 @@ mod watched;
 use crate::topology::Topology;
 use crate::types::{Fid, IndividualMac, MemberId, SharedMap};
 
+pub use compilation::Compilation;
 pub use elected::forwarders;
 pub use error::{CompileError, Hosts, Note};
 pub use groups::{FloodGroup, FloodGroups};
@@ -71,26 +75,5 @@ pub fn compile(
     view: &HostView,
     numbering: &mut Numbering,
 ) -> Result<Compiled, CompileError> {
-    let topology = &*view.fabric.over(topology);
-    let local = local::Local::new(topology, view);
-    let mut next = numbering.clone();
-    next.assign_ports(local.bindings())?;
-    let plan = fids::Plan::new(&local);
-    plan.number(&mut next)?;
-    let (static_macs, mut notes) = fids::static_macs(&local, &next);
-    notes.extend(local.notes());
-    let mut tables = Tables {
-        interfaces: interfaces::build(&local, &next),
-        ports: interfaces::build_ports(&local, &next),
-        fids: plan.build(&local, &next).into(),
-        lags: lags::build(&local, &next),
-        underlay: underlay::build(&local, &next),
-        passing: passing::build(&local, &next),
-        mirrors: mirrors::build(&local, &next, &mut notes),
-    };
-    groups::add(&local, &mut tables);
-    notes.extend(fids::notes(&tables.fids));
-    *numbering = next;
-    let watched = watched::build(&local);
-    Ok(Compiled { tables, static_macs, watched, notes })
+    Ok(Compilation::new(topology, view, numbering)?.compiled().clone())
 }

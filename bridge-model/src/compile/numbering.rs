@@ -6,12 +6,16 @@
 //! writer of the MAC table calls when it has swept those entries away. So a flush costs no scan: it
 //! retires the numbers, and the next compile hands out others.
 
+mod ports;
+
 use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 
+use self::ports::Ports;
 use super::{CompileError, Scope};
 use crate::topology::{LinkKey, Topology};
-use crate::types::{Fid, MemberId, Name, PortId, VlanId};
+use crate::types::{Fid, MemberId, Name, SharedMap, VlanId};
 
 /// A learning domain by name. That of a transparent bridge has one [`Fid`] for each VID, 0 (untagged)
 /// included.
@@ -31,6 +35,11 @@ impl Domain {
         match self {
             Self::Bridge(name) | Self::Transparent(name) | Self::Transit(name, _) => name,
         }
+    }
+
+    /// The indices of its tables, if its first fid is `first`.
+    pub(super) fn indices(&self, first: Fid) -> Range<usize> {
+        first.index()..first.index() + usize::from(self.width())
     }
 
     /// How many fids it takes.
@@ -130,22 +139,24 @@ pub struct ReroutedSegment<'a> {
 }
 
 /// Fids of one transparent bridge.
-pub(super) const TRANSPARENT_WIDTH: u16 = 4096;
+const TRANSPARENT_WIDTH: u16 = 4096;
 /// Transparent bridges on one host: their fids are the upper ones, 4096 each.
 pub(super) const TRANSPARENT_MAX: u16 = 7;
 const FIRST_TRANSPARENT_SLOT: u16 = 16 - TRANSPARENT_MAX;
 const LAST_PLAIN_FID: u16 = FIRST_TRANSPARENT_SLOT * TRANSPARENT_WIDTH - 1;
 
 /// Numbers from 1 up to a limit: released ones first, the least of them first.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 struct Pool {
     used: u16,
-    released: BTreeSet<u16>,
+    released: SharedMap<u16, ()>,
 }
 
 impl Pool {
     fn take(&mut self, limit: u16) -> Option<u16> {
-        if let Some(number) = self.released.pop_first() {
+        let least = self.released.keys().next().copied();
+        if let Some(number) = least {
+            self.released.remove(&number);
             return Some(number);
         }
         (self.used < limit).then(|| {
@@ -155,12 +166,12 @@ impl Pool {
     }
 
     fn give_back(&mut self, number: u16) {
-        self.released.insert(number);
+        self.released.insert(number, ());
     }
 }
 
 /// What is known of one fid, or of the first fid of a transparent bridge.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 struct Numbered {
     domain: Domain,
     retired: bool,
@@ -170,27 +181,13 @@ struct Numbered {
     /// By which port each segment is reached at present.
     segments: BTreeMap<MemberId, Name>,
     retired_members: BTreeSet<MemberId>,
+    /// Where nothing was learned at the last compile.
+    unlearned: BTreeSet<Place>,
 }
 
 impl Numbered {
     fn fids(&self, first: Fid) -> impl Iterator<Item = Fid> + use<> {
         (first.0..=first.0 + (self.domain.width() - 1)).map(Fid)
-    }
-
-    fn retire_members(self: &mut Arc<Self>, goes: impl Fn(&Place) -> bool) {
-        if !self.members.keys().any(&goes) {
-            return;
-        }
-        let numbered = Arc::make_mut(self);
-        let retired_members = &mut numbered.retired_members;
-        numbered.members.retain(|place, member| {
-            let stays = !goes(place);
-            if !stays {
-                retired_members.insert(*member);
-            }
-            stays
-        });
-        numbered.places.retain(|_, place| !goes(place));
     }
 
     /// Whether it has exactly these places, and reaches segments by these ports.
@@ -206,20 +203,16 @@ impl Numbered {
 
 /// The numbers in use on one host. Deterministic: the same history gives the same numbers. Each compile makes a copy,
 /// which shares what it does not change.
-#[derive(Clone, Debug, Default)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Numbering {
-    domains: Arc<BTreeMap<Domain, Fid>>,
-    fids: BTreeMap<Fid, Arc<Numbered>>,
+    domains: SharedMap<Domain, Fid>,
+    fids: SharedMap<Fid, Numbered>,
+    /// Those of `fids` that are retired, or have a retired member.
+    unswept: SharedMap<Fid, ()>,
     plain_pool: Pool,
-    /// Names by [`PortId`]. A name whose port is gone stays until another port takes its place.
-    ports: Vec<Name>,
-    /// The numbers of the ports that are there.
-    port_ids: BTreeMap<Name, PortId>,
-    /// What each port of this host was bound to at the last compile: the name of an interface, or the
-    /// address of a peer.
-    bindings: BTreeMap<Name, String>,
-    /// Where nothing was learned at the last compile.
-    unlearned: Arc<BTreeMap<Domain, BTreeSet<Place>>>,
+    ports: Ports,
+    /// By [`PeerId`](crate::types::PeerId).
+    peers: Arc<[Name]>,
 }
 
 impl Numbering {
@@ -274,10 +267,8 @@ impl Numbering {
     /// The segments that have kept their numbers since `before`, and have another port.
     pub fn rerouted<'a>(&'a self, before: &'a Self) -> Vec<ReroutedSegment<'a>> {
         let mut rerouted = Vec::new();
-        for (fid, now) in &self.fids {
-            let Some(was) = before.fids.get(fid).filter(|was| !Arc::ptr_eq(was, now)) else {
-                continue;
-            };
+        for (_, was, now) in before.fids.diff(&self.fids) {
+            let Some((was, now)) = was.zip(now) else { continue };
             for (member, to) in &now.segments {
                 if let Some(from) = was.segments.get(member)
                     && from != to
@@ -311,26 +302,14 @@ impl Numbering {
         Some((&numbered.domain, VlanId::new(fid.0 - first.0).ok()))
     }
 
-    /// The number of a bridge port of this host.
-    pub fn port_id(&self, port: &Name) -> Option<PortId> {
-        self.port_ids.get(port).copied()
-    }
-
-    /// The names of bridge ports by number; a name whose port is gone stays until another port takes
-    /// its number.
-    pub fn port_names(&self) -> &[Name] {
-        &self.ports
-    }
-
     /// Retires every member in `scope`, so that the next compile gives their places other numbers
     /// and everything learned there is void. Returns those retired now.
     pub fn retire(&mut self, topology: &Topology, scope: &Scope) -> Vec<(Fid, MemberId)> {
         let mut retired = Vec::new();
-        for (&first, numbered) in &mut self.fids {
-            let before = numbered.retired_members.clone();
-            let domain = numbered.domain.clone();
-            numbered.retire_members(|place| scope.covers(topology, &domain, place));
-            for member in numbered.retired_members.difference(&before) {
+        for (&first, numbered) in &self.fids.clone() {
+            for member in
+                &self.retire_members(first, |place| scope.covers(topology, &numbered.domain, place))
+            {
                 retired.extend(numbered.fids(first).map(|fid| (fid, *member)));
             }
         }
@@ -340,7 +319,7 @@ impl Numbering {
     /// Every retired member that is not released yet.
     pub fn retired(&self) -> Vec<(Fid, MemberId)> {
         let mut retired = Vec::new();
-        for (&first, numbered) in &self.fids {
+        for (first, numbered) in self.unswept() {
             for member in &numbered.retired_members {
                 retired.extend(numbered.fids(first).map(|fid| (fid, *member)));
             }
@@ -350,10 +329,9 @@ impl Numbering {
 
     /// Every retired fid that is not released yet: all entries under it are void.
     pub fn retired_fids(&self) -> Vec<Fid> {
-        self.fids
-            .iter()
+        self.unswept()
             .filter(|(_, numbered)| numbered.retired)
-            .flat_map(|(&first, numbered)| numbered.fids(first))
+            .flat_map(|(first, numbered)| numbered.fids(first))
             .collect()
     }
 
@@ -362,11 +340,13 @@ impl Numbering {
     /// Numbers that are not retired are left alone.
     pub fn release(&mut self, members: &[(Fid, MemberId)], fids: &[Fid]) {
         for (fid, member) in members {
-            let numbered = self.fids.get_mut(fid);
-            if let Some(numbered) = numbered.filter(|n| n.retired_members.contains(member)) {
-                let numbered = Arc::make_mut(numbered);
-                numbered.retired_members.remove(member);
+            if let Some(numbered) = self.fids.get_mut(fid)
+                && numbered.retired_members.remove(member)
+            {
                 numbered.pool.give_back(member.0);
+                if numbered.retired_members.is_empty() {
+                    self.unswept.remove(fid);
+                }
             }
         }
         for fid in fids {
@@ -377,47 +357,93 @@ impl Numbering {
                 self.plain_pool.give_back(fid.0);
             }
             self.fids.remove(fid);
+            self.unswept.remove(fid);
         }
     }
 
     fn numbered(&self, fid: Fid) -> Option<(Fid, &Numbered)> {
-        let (&first, numbered) = self.fids.range(..=fid).next_back()?;
-        (fid.0 - first.0 < numbered.domain.width()).then_some((first, numbered))
+        let first =
+            if fid.0 > LAST_PLAIN_FID { Fid(fid.0 - fid.0 % TRANSPARENT_WIDTH) } else { fid };
+        Some((first, self.fids.get(&first)?))
     }
 
-    /// Numbers exactly the places of `wanted`, each with what says by which `port` it is reached: known ones keep
+    fn unswept(&self) -> impl Iterator<Item = (Fid, &Numbered)> {
+        self.unswept.keys().filter_map(|fid| self.numbered(*fid))
+    }
+
+    /// The domains that have a number.
+    pub(super) fn domains(&self) -> impl Iterator<Item = &Domain> {
+        self.domains.keys()
+    }
+
+    /// The domains in which members were [retired](Self::retire) since the compile that left `before`.
+    pub(super) fn flushed_since<'a>(
+        &'a self,
+        before: &'a Self,
+    ) -> impl Iterator<Item = &'a Domain> {
+        let both =
+            before.fids.diff(&self.fids).into_iter().filter_map(|(_, was, now)| was.zip(now));
+        both.filter(|(was, now)| was.members.len() != now.members.len()).map(|(_, now)| &now.domain)
+    }
+
+    /// Returns the members that it has retired, ascending.
+    fn retire_members(&mut self, fid: Fid, goes: impl Fn(&Place) -> bool) -> Vec<MemberId> {
+        let places = self.fids.get(&fid).into_iter().flat_map(|numbered| &numbered.places);
+        let gone: Vec<MemberId> =
+            places.filter(|(_, place)| goes(place)).map(|(member, _)| *member).collect();
+        if !gone.is_empty()
+            && let Some(numbered) = self.fids.get_mut(&fid)
+        {
+            for place in gone.iter().filter_map(|member| numbered.places.remove(member)) {
+                numbered.members.remove(&place);
+            }
+            numbered.retired_members.extend(&gone);
+            self.unswept.insert(fid, ());
+        }
+        gone
+    }
+
+    /// Retires a fid as a whole, so that its members need no sweep of their own.
+    pub(super) fn retire_domain(&mut self, domain: &Domain) {
+        if let Some(fid) = self.domains.remove(domain)
+            && let Some(numbered) = self.fids.get_mut(&fid)
+        {
+            numbered.retired = true;
+            numbered.members.clear();
+            numbered.places.clear();
+            numbered.retired_members.clear();
+            self.unswept.insert(fid, ());
+        }
+    }
+
+    /// Numbers exactly these `places` of a domain, each with what says by which `port` it is reached: known ones keep
     /// their numbers, the rest are retired.
+    ///
+    /// A place loses its number, and with that its entries, when its port has `moved` or it becomes `unlearned`. So does
+    /// one that learns again, which makes MAC sync repeat what other hosts have announced.
     pub(super) fn assign<P>(
         &mut self,
-        wanted: &BTreeMap<Domain, BTreeMap<Place, P>>,
+        domain: &Domain,
+        places: &BTreeMap<Place, P>,
         port: impl Fn(&P) -> &Name,
+        unlearned: BTreeSet<Place>,
+        moved: &BTreeSet<Name>,
     ) -> Result<(), CompileError> {
-        let gone: Vec<Domain> =
-            self.domains.keys().filter(|domain| !wanted.contains_key(domain)).cloned().collect();
-        for domain in gone {
-            let fid = Arc::make_mut(&mut self.domains).remove(&domain);
-            if let Some(numbered) = fid.and_then(|fid| self.fids.get_mut(&fid)) {
-                let numbered = Arc::make_mut(numbered);
-                numbered.retired = true;
-                // The fid as a whole is retired, so its members need no sweep of their own.
-                numbered.members.clear();
-                numbered.places.clear();
-                numbered.retired_members.clear();
-            }
+        let fid = self.fid_of(domain).map_or_else(|| self.allot(domain), Ok)?;
+        if places.len() > usize::from(MemberId::MAX.0) {
+            let (owner, count) = (domain.owner().clone(), places.len());
+            return Err(CompileError::TooManyMembers { owner, count });
         }
-        for (domain, places) in wanted {
-            let fid = match self.domains.get(domain) {
-                Some(&fid) => fid,
-                None => self.allot(domain)?,
-            };
-            let known = self.fids.get_mut(&fid).filter(|known| !known.has(places, &port));
-            let Some(numbered) = known else { continue };
-            if places.len() > usize::from(MemberId::MAX.0) {
-                let (owner, count) = (domain.owner().clone(), places.len());
-                return Err(CompileError::TooManyMembers { owner, count });
-            }
-            numbered.retire_members(|place| !places.contains_key(place));
-            let numbered = Arc::make_mut(numbered);
+        let toggled = &self.fids[&fid].unlearned ^ &unlearned;
+        let retired = self.retire_members(fid, |place| {
+            !places.contains_key(place)
+                || toggled.contains(place)
+                || place.port().is_some_and(|port| moved.contains(port))
+        });
+        let is_same =
+            retired.is_empty() && toggled.is_empty() && self.fids[&fid].has(places, &port);
+        if !is_same && let Some(numbered) = self.fids.get_mut(&fid) {
+            numbered.unlearned = unlearned;
             for place in places.keys() {
                 if numbered.members.contains_key(place) {
                     continue;
@@ -439,22 +465,6 @@ impl Numbering {
         Ok(())
     }
 
-    /// Nothing is learned at exactly these places. A place that stops learning loses its number and with that its
-    /// entries. So does one that starts again, which makes MAC sync repeat what other hosts have announced.
-    pub(super) fn assign_unlearned(&mut self, unlearned: BTreeMap<Domain, BTreeSet<Place>>) {
-        if *self.unlearned == unlearned {
-            return;
-        }
-        for numbered in self.fids.values_mut() {
-            let sets = [self.unlearned.get(&numbered.domain), unlearned.get(&numbered.domain)];
-            numbered.retire_members(|place| {
-                let [was, is] = sets.map(|set| set.is_some_and(|set| set.contains(place)));
-                was != is
-            });
-        }
-        self.unlearned = Arc::new(unlearned);
-    }
-
     fn allot(&mut self, domain: &Domain) -> Result<Fid, CompileError> {
         let fid = match domain {
             Domain::Transparent(bridge) => (FIRST_TRANSPARENT_SLOT..16)
@@ -470,10 +480,10 @@ impl Numbering {
                 })?)
             }
         };
-        Arc::make_mut(&mut self.domains).insert(domain.clone(), fid);
+        self.domains.insert(domain.clone(), fid);
         self.fids.insert(
             fid,
-            Arc::new(Numbered {
+            Numbered {
                 domain: domain.clone(),
                 retired: false,
                 pool: Pool::default(),
@@ -481,55 +491,9 @@ impl Numbering {
                 places: BTreeMap::new(),
                 segments: BTreeMap::new(),
                 retired_members: BTreeSet::new(),
-            }),
+                unlearned: BTreeSet::new(),
+            },
         );
         Ok(fid)
-    }
-
-    /// Numbers exactly the ports of `bindings` (port to interface or address): known ones keep their
-    /// numbers, and the places of those that are gone go to new ones. A port that moved to another
-    /// interface, or a peer that moved to another address, has lost its binding, and with it what was
-    /// learned behind it.
-    pub(super) fn assign_ports(
-        &mut self,
-        bindings: BTreeMap<Name, String>,
-    ) -> Result<(), CompileError> {
-        let known: BTreeSet<Name> = self.ports.iter().cloned().collect();
-        let mut new = bindings.keys().filter(|name| !known.contains(*name));
-        for slot in &mut self.ports {
-            if !bindings.contains_key(slot)
-                && let Some(name) = new.next()
-            {
-                *slot = name.clone();
-            }
-        }
-        self.ports.extend(new.cloned());
-        while self.ports.last().is_some_and(|name| !bindings.contains_key(name)) {
-            self.ports.pop();
-        }
-        if self.ports.len() > usize::from(u16::MAX) {
-            return Err(CompileError::TooManyPorts { count: self.ports.len() });
-        }
-        self.port_ids = self
-            .ports
-            .iter()
-            .zip(0_u16..)
-            .filter(|(name, _)| bindings.contains_key(*name))
-            .map(|(name, index)| (name.clone(), PortId(index)))
-            .collect();
-        let moved: BTreeSet<&Name> = self
-            .bindings
-            .iter()
-            .filter(|(port, before)| bindings.get(*port).is_some_and(|now| now != *before))
-            .map(|(port, _)| port)
-            .collect();
-        if !moved.is_empty() {
-            for numbered in self.fids.values_mut() {
-                numbered
-                    .retire_members(|place| place.port().is_some_and(|port| moved.contains(port)));
-            }
-        }
-        self.bindings = bindings;
-        Ok(())
     }
 }

@@ -42,9 +42,9 @@ pub struct PassingTable {
     pub role: PassingRole,
 }
 
-/// Those of this host.
+/// Those among the links that are compiled.
 pub(super) fn build(local: &Local<'_>, numbering: &Numbering) -> Vec<PassingTable> {
-    let links = local.topology.vlan_links.iter().filter(|(key, _)| key.inner_vid.is_none());
+    let links = local.links.iter().filter(|(key, _)| key.inner_vid.is_none());
     let passing = links.filter_map(|(key, link)| {
         let role = local.rights.passing(&key.gateway_bridge, key.vid)?;
         let carries = |one: &&LocalTrunk<'_>| {

@@ -45,6 +45,29 @@ impl<'a> Granted<'a> {
         Self { table, hosts: &leases.hosts, open, last, passing }
     }
 
+    /// The VIDs that have another line or state than in `old`.
+    fn changes_since(&self, old: &Self) -> VlanSet {
+        let none = VlanSet::default();
+        let (was, is) = (old.open.unwrap_or(&none), self.open.unwrap_or(&none));
+        let mut vids = was.difference(is);
+        vids.add(&is.difference(was));
+        if self.table != old.table {
+            let line = |of: &Self, vid| of.table?.line(vid);
+            vids.extend(VlanId::all().filter(|vid| line(self, *vid) != line(old, *vid)));
+        }
+        if self.passing != old.passing {
+            vids.extend(VlanId::all().filter(|vid| self.before(*vid) != old.before(*vid)));
+        }
+        vids
+    }
+
+    /// The hosts of all lines, now and before.
+    fn hosts(&self) -> impl Iterator<Item = &'a Name> {
+        let tables = self.table.into_iter().chain(self.passing.map(|(_, before)| before));
+        let members = tables.flat_map(Table::lines).flat_map(|line| line.holders());
+        members.filter_map(|member| self.hosts.get(&member))
+    }
+
     /// The line by which a VID was forwarded that passes to another host now.
     fn before(&self, vid: VlanId) -> Option<Line> {
         let (_, table) = self.passing.filter(|(passing, _)| passing.contains(vid))?;
@@ -108,6 +131,29 @@ impl<'a> Rights<'a> {
         rights
     }
 
+    /// By gateway bridge, the VIDs whose rights differ from those of `old`, which has the same trunks. `None` if a
+    /// whole gateway bridge has moved to another host.
+    pub(super) fn changes_since(&self, old: &Self) -> Option<BTreeMap<Name, VlanSet>> {
+        let [was, is] =
+            [old, self].map(|rights| rights.elected.trees.values().map(|tree| tree.host));
+        if !was.eq(is) {
+            return None;
+        }
+        let granted = self.granted.iter();
+        granted
+            .map(|(&gateway, now)| {
+                Some((gateway.clone(), now.changes_since(old.granted.get(gateway)?)))
+            })
+            .collect()
+    }
+
+    /// Whether `host` forwards any VLAN, or may come to.
+    pub(super) fn involves(&self, host: &Name) -> bool {
+        let eligible = self.eligible.values().flatten().map(|(_, host)| *host);
+        let granted = self.granted.values().flat_map(Granted::hosts);
+        eligible.chain(granted).chain(self.elected.hosts()).any(|one| one == host)
+    }
+
     /// Whether this host may forward `vid` of a gateway bridge.
     pub(super) fn is_here(&self, gateway: &'a Name, vid: VlanId) -> bool {
         self.holder(gateway, vid) == Some(self.here)
@@ -119,7 +165,7 @@ impl<'a> Rights<'a> {
         match self.granted.get(gateway) {
             Some(granted) if granted.is_open(vid) => Some(self.here),
             Some(granted) => granted.holders(vid).find(|host| *host != self.here),
-            None => self.elected.holders.get(&(gateway, vid)).copied(),
+            None => self.elected.holder(gateway, vid),
         }
     }
 
@@ -143,9 +189,7 @@ impl<'a> Rights<'a> {
         vid: VlanId,
     ) -> impl Iterator<Item = &'a Name> {
         let granted = self.granted.get(gateway).into_iter().flat_map(move |g| g.holders(vid));
-        granted
-            .chain(self.elected.holders.get(&(gateway, vid)).copied())
-            .chain(self.sharing(gateway, vid))
+        granted.chain(self.elected.holder(gateway, vid)).chain(self.sharing(gateway, vid))
     }
 
     /// The hosts that forward `vid` of a gateway bridge or may come to, whatever leases there are now.
@@ -156,9 +200,7 @@ impl<'a> Rights<'a> {
     ) -> impl Iterator<Item = &'a Name> {
         let eligible = self.eligible.get(gateway).into_iter().flatten();
         let eligible = eligible.filter(move |(trunk, _)| trunk.allows(vid)).map(|(_, host)| *host);
-        eligible
-            .chain(self.elected.holders.get(&(gateway, vid)).copied())
-            .chain(self.sharing(gateway, vid))
+        eligible.chain(self.elected.holder(gateway, vid)).chain(self.sharing(gateway, vid))
     }
 
     /// The hosts that share an aggregation by which `vid` of a gateway bridge is reached.
@@ -183,23 +225,4 @@ impl<'a> Rights<'a> {
     pub(super) fn tree(&self, gateway: &Name) -> Option<&Tree<'a>> {
         self.elected.trees.get(gateway)
     }
-}
-
-/// The hosts where each bridge has something to send to: an access port that is administratively up
-/// and bound, or one of its VLAN links, whose hosts `reach` adds. By bridge; one that is down is nowhere.
-pub(super) fn presence<'a>(
-    topology: &'a Topology,
-    reach: impl Fn(&'a LinkKey, &mut BTreeSet<&'a Name>),
-) -> BTreeMap<&'a Name, BTreeSet<&'a Name>> {
-    let mut presence: BTreeMap<&Name, BTreeSet<&Name>> = BTreeMap::new();
-    let is_up = |bridge: &Name| topology.bridges.get(bridge).is_some_and(|b| b.admin.is_up());
-    for port in topology.access_ports.values().filter(|port| port.admin.is_up()) {
-        if let Some(binding) = port.binding.as_ref().filter(|_| is_up(&port.bridge)) {
-            presence.entry(&port.bridge).or_default().insert(&binding.host);
-        }
-    }
-    for (key, link) in topology.vlan_links.iter().filter(|(_, link)| is_up(&link.bridge)) {
-        reach(key, presence.entry(&link.bridge).or_default());
-    }
-    presence
 }

@@ -2,12 +2,14 @@
 //!
 //! BPDUs pass whatever the trunks carry, so the switches count on a path for all of it.
 
+use std::collections::BTreeMap;
 use std::fmt;
 
 use super::Note;
+use super::extent::links_at;
 use super::local::{Local, LocalTrunk};
-use crate::topology::{GatewayBridge, VlanLink, VlanSet};
-use crate::types::VlanId;
+use crate::topology::{GatewayBridge, VlanSet};
+use crate::types::{Name, VlanId};
 
 /// One difference between transit and a cable. The message names the key that causes it.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
@@ -65,30 +67,55 @@ impl fmt::Display for Vlans<'_> {
     }
 }
 
+/// By gateway bridge with transit on this host, the VIDs whose links keep frames from passing.
+#[derive(Clone, Debug, Default)]
+pub(super) struct LinkGaps(BTreeMap<Name, GapVids>);
+
+#[derive(Clone, Debug, Default)]
+struct GapVids {
+    paired: VlanSet,
+    bridge_down: VlanSet,
+}
+
+impl LinkGaps {
+    pub(super) fn update(&mut self, local: &Local<'_>) {
+        for trunk in local.trunks.iter().filter(|trunk| trunk.gateway.transits()) {
+            let gateway = &trunk.gateway.name;
+            let keys = local.links_of_gateway(gateway).map(|link| &link.key);
+            let vids: VlanSet =
+                keys.chain(local.extent.removed_from(gateway)).map(|key| key.vid).collect();
+            let GapVids { paired, bridge_down } = self.0.entry(gateway.clone()).or_default();
+            (*paired, *bridge_down) = (paired.difference(&vids), bridge_down.difference(&vids));
+            for link in vids.iter().flat_map(|vid| links_at(local.topology, gateway, vid)) {
+                if link.key.inner_vid.is_some() {
+                    paired.insert(link.key.vid);
+                }
+                if local.topology.bridges.get(&link.bridge).is_some_and(|one| !one.admin.is_up()) {
+                    bridge_down.insert(link.key.vid);
+                }
+            }
+        }
+    }
+}
+
 /// The note on a gateway bridge whose trunks on this host do not make a cable.
-pub(super) fn note(local: &Local<'_>, gateway: &GatewayBridge) -> Option<Note> {
+pub(super) fn note(local: &Local<'_>, gateway: &GatewayBridge, links: &LinkGaps) -> Option<Note> {
     let is_of_it = |trunk: &&LocalTrunk<'_>| trunk.is_up && trunk.gateway.name == gateway.name;
     let trunks: Vec<&LocalTrunk<'_>> = local.trunks.iter().filter(is_of_it).collect();
     if !gateway.transits() || trunks.len() < 2 {
         return None;
     }
-    let all: VlanSet = VlanId::all().collect();
+    let all = VlanSet::all();
     let carried = trunks.iter().map(|trunk| local.topology.carried_vids(trunk.trunk));
     let common = carried.fold(all.clone(), |common, vids| common.intersection(&vids));
-    let linked = |test: &dyn Fn(&VlanLink) -> bool| {
-        let links = local.topology.links_of(&gateway.name).filter(|link| test(link));
-        links.map(|link| link.key.vid).filter(|vid| common.contains(*vid)).collect()
-    };
-    let is_down = |link: &VlanLink| {
-        local.topology.bridges.get(&link.bridge).is_some_and(|bridge| !bridge.admin.is_up())
-    };
+    let GapVids { paired, bridge_down } = links.0.get(&gateway.name)?;
     let any = |vids: VlanSet| (!vids.is_empty()).then_some(vids);
     let gaps = [
         any(all.difference(&common)).map(TransitGap::NotAllowed),
         untagged(&trunks, &common),
         differ(trunks.iter().map(|local| local.trunk.tpid)).then_some(TransitGap::TpidsDiffer),
-        any(linked(&|link| link.key.inner_vid.is_some())).map(TransitGap::Pairs),
-        any(linked(&is_down)).map(TransitGap::BridgeDown),
+        any(paired.intersection(&common)).map(TransitGap::Pairs),
+        any(bridge_down.intersection(&common)).map(TransitGap::BridgeDown),
         mtu(local, &trunks),
     ];
     let gaps = TransitGaps(gaps.into_iter().flatten().collect());

@@ -2,21 +2,24 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
+use std::sync::Arc;
 
 use ipnet::IpNet;
 
 use super::fids::bridge_domain;
 use super::local::Local;
 use super::{
-    Encapsulation, FloodGroups, HostView, InterfaceView, Link, Note, Numbering, PathTable,
-    PeerTable, Place, SegmentTable, Speakers, UnderlayLinkTable, UnderlayTable, VniTable, covering,
-    reserved,
+    Encapsulation, FidTable, HostView, InterfaceView, Link, MemberRoute, Note, Numbering,
+    PathTable, PeerTable, Place, SegmentTable, Speakers, UnderlayLinkTable, UnderlayTable,
+    VniTable, covering, reserved,
 };
 use crate::topology::{
-    Host, IpFamily, Kind, LinkKey, ObjectRef, Route, SendsTo, Topology, Tunnel, TunnelKind,
+    Bridge, Host, IpFamily, Kind, LinkKey, ObjectRef, Route, SendsTo, Topology, Tunnel, TunnelKind,
     TunnelZone, UdpChecksum, UnderlayLink,
 };
-use crate::types::{InterfaceId, MemberId, Name, PeerId, PortId, SegmentId, UnderlayId, Vni};
+use crate::types::{
+    InterfaceId, MemberId, Name, PeerId, PortId, SegmentId, SharedMap, UnderlayId, Vni,
+};
 
 /// An underlay link whose interface is there.
 #[derive(Debug)]
@@ -36,16 +39,54 @@ impl LocalLink<'_> {
 }
 
 /// The far end of a tunnel of this host.
-#[derive(Debug)]
-pub(super) struct LocalPeer<'a> {
-    /// The host or the tunnel.
-    pub(super) name: &'a Name,
+#[derive(Debug, PartialEq)]
+pub(super) struct LocalPeer {
     /// The port that it counts for.
     pub(super) port: Name,
-    /// The foreign endpoint; `None` is a host.
-    pub(super) tunnel: Option<&'a Tunnel>,
     /// All but the number of its port.
     table: PeerTable,
+}
+
+/// All peers of this host. Compiles share them until one changes.
+#[derive(Debug, Default)]
+pub(super) struct Peers {
+    /// By [`PeerId`].
+    pub(super) list: Vec<LocalPeer>,
+    ids: BTreeMap<Name, PeerId>,
+    /// The hosts that share this host's anycast address, and so may hand on frames of any bridge.
+    pub(super) siblings: Vec<Name>,
+    /// The address of each one's port.
+    bindings: SharedMap<Name, String>,
+    /// Those without a path, by name.
+    unrouted: Vec<PeerId>,
+}
+
+impl Peers {
+    fn new(mut found: BTreeMap<&Name, LocalPeer>, numbering: &mut Numbering) -> Self {
+        let order = numbering.assign_peers(found.keys().copied().collect());
+        let list: Vec<LocalPeer> = order.iter().filter_map(|name| found.remove(name)).collect();
+        let ids: BTreeMap<Name, PeerId> =
+            order.iter().cloned().zip((0..=u16::MAX).map(PeerId)).collect();
+        let bindings =
+            list.iter().map(|peer| (peer.port.clone(), peer.table.remote.to_string())).collect();
+        let unrouted =
+            ids.values().copied().filter(|id| list[id.index()].table.paths.is_empty()).collect();
+        let siblings = list.iter().filter(|peer| peer.table.is_sibling);
+        let siblings = siblings.map(|peer| peer.table.name.clone()).collect();
+        Self { list, ids, siblings, bindings, unrouted }
+    }
+
+    /// The peers that have another number or table in `other`, or none.
+    pub(super) fn changed<'p>(&'p self, other: &'p Self) -> impl Iterator<Item = &'p Name> {
+        let count =
+            if std::ptr::eq(self, other) { 0 } else { self.list.len().max(other.list.len()) };
+        let pairs = (0..count).map(|at| [self.list.get(at), other.list.get(at)]);
+        pairs
+            .filter(|[ours, theirs]| ours != theirs)
+            .flatten()
+            .flatten()
+            .map(|peer| &peer.table.name)
+    }
 }
 
 /// The overlay as this host sees it.
@@ -54,8 +95,7 @@ pub(super) struct Underlay<'a> {
     host: Option<&'a Host>,
     /// In the order of the site; the index is the [`UnderlayId`].
     pub(super) links: Vec<LocalLink<'a>>,
-    /// By name; the index is the [`PeerId`].
-    pub(super) peers: Vec<LocalPeer<'a>>,
+    pub(super) peers: Arc<Peers>,
     /// The zones that this host is in.
     zones: Vec<&'a TunnelZone>,
     /// Interfaces that its links name and the node file does not have.
@@ -65,14 +105,24 @@ pub(super) struct Underlay<'a> {
 }
 
 impl<'a> Underlay<'a> {
-    pub(super) fn new(topology: &'a Topology, view: &'a HostView) -> Self {
+    /// Finds and numbers the peers, unless they are `known`.
+    pub(super) fn new(
+        topology: &'a Topology,
+        view: &'a HostView,
+        known: Option<Arc<Peers>>,
+        numbering: &mut Numbering,
+    ) -> Self {
         let Some(host) = topology.hosts.get(&view.host) else { return Self::default() };
         let mut underlay = Self { host: Some(host), ..Self::default() };
         for link in &host.underlay {
             underlay.add_link(view, link);
         }
-        let zones = topology.tunnel_zones.values();
-        underlay.zones = zones.filter(|zone| zone.hosts.contains(&host.name)).collect();
+        let index = topology.index();
+        underlay.zones =
+            index.zones_of_host(&host.name).map(|zone| &topology.tunnel_zones[zone]).collect();
+        if let Some(peers) = known {
+            return Self { peers, ..underlay };
+        }
         let mut peers = BTreeMap::new();
         for zone in &underlay.zones {
             for peer in zone.hosts.iter().filter_map(|name| topology.hosts.get(name)) {
@@ -86,7 +136,7 @@ impl<'a> Underlay<'a> {
                     peers.entry(&peer.name).or_insert(found);
                 }
             }
-            for tunnel in topology.tunnels.values().filter(|tunnel| tunnel.zone == zone.name) {
+            for tunnel in index.tunnels_of_zone(&zone.name).map(|name| &topology.tunnels[name]) {
                 if let Some(local) = host.vtep.get(IpFamily::of(&tunnel.remote)) {
                     let ends = (local, tunnel.remote);
                     let found = underlay.peer(view, zone, &tunnel.name, Some(tunnel), ends);
@@ -94,7 +144,7 @@ impl<'a> Underlay<'a> {
                 }
             }
         }
-        underlay.peers = peers.into_values().collect();
+        underlay.peers = Arc::new(Peers::new(peers, numbering));
         underlay
     }
 
@@ -129,7 +179,7 @@ impl<'a> Underlay<'a> {
         name: &'a Name,
         tunnel: Option<&'a Tunnel>,
         (local, remote): (IpAddr, IpAddr),
-    ) -> LocalPeer<'a> {
+    ) -> LocalPeer {
         let anycast = self.host.and_then(|host| host.anycast_vtep);
         let (sends_to, local) = match (tunnel.map(|tunnel| tunnel.sends_to), anycast) {
             (Some(SendsTo::Anycast), Some(shared)) if shared.is_ipv4() == remote.is_ipv4() => {
@@ -159,7 +209,7 @@ impl<'a> Underlay<'a> {
             paths,
             bfd: tunnel.map_or(zone.bfd, |tunnel| tunnel.bfd),
         };
-        LocalPeer { name, port: Name::of_peer(name), tunnel, table }
+        LocalPeer { port: Name::of_peer(name), table }
     }
 
     /// The ways to an address. One that is on a link needs no router. Otherwise the most specific route
@@ -208,12 +258,17 @@ impl<'a> Underlay<'a> {
 
     /// The ports of links and peers, each with what it is bound to: a peer whose address changes loses
     /// what was learned behind it.
-    pub(super) fn bindings(&self) -> impl Iterator<Item = (Name, String)> {
+    pub(super) fn bindings(&self) -> SharedMap<Name, String> {
         let links =
             self.links.iter().map(|link| (link.port.clone(), link.link.interface.to_string()));
-        let peers =
-            self.peers.iter().map(|peer| (peer.port.clone(), peer.table.remote.to_string()));
-        links.chain(peers)
+        let mut bindings = self.peers.bindings.clone();
+        bindings.extend(links);
+        bindings
+    }
+
+    /// This host, if it has an underlay link or a VTEP.
+    fn joined_host(&self) -> Option<&'a Host> {
+        self.host.filter(|host| !(host.underlay.is_empty() && host.vtep.is_empty()))
     }
 
     /// The untagged link on an interface.
@@ -245,8 +300,7 @@ impl<'a> Underlay<'a> {
 
     /// The peer with the name of an object.
     pub(super) fn peer_id(&self, name: &Name) -> Option<PeerId> {
-        let at = self.peers.binary_search_by_key(&name, |peer| peer.name).ok()?;
-        u16::try_from(at).ok().map(PeerId)
+        self.peers.ids.get(name).copied()
     }
 
     pub(super) fn notes(&self, notes: &mut Vec<Note>) {
@@ -264,19 +318,14 @@ impl<'a> Underlay<'a> {
             notes.extend(zones.map(|zone| Note::NoUnderlay { host: host.name.clone(), zone }));
             return;
         }
-        for peer in self.peers.iter().filter(|peer| peer.table.paths.is_empty()) {
+        for peer in self.peers.unrouted.iter().map(|id| &self.peers.list[id.index()]) {
             let (peer, remote) = (peer.object(), peer.table.remote);
             notes.push(Note::NoRoute { peer, remote, host: host.name.clone() });
         }
     }
 }
 
-impl LocalPeer<'_> {
-    /// It shares this host's anycast address, so it may hand on frames of any bridge.
-    pub(super) const fn is_sibling(&self) -> bool {
-        self.table.is_sibling
-    }
-
+impl LocalPeer {
     /// The largest layer 3 packet that it takes, in octets; `None` without a path, by which nothing
     /// leaves, however small.
     pub(super) fn inner_mtu(&self) -> Option<u16> {
@@ -285,8 +334,8 @@ impl LocalPeer<'_> {
     }
 
     fn object(&self) -> ObjectRef {
-        let kind = if self.tunnel.is_some() { Kind::Tunnel } else { Kind::Host };
-        ObjectRef::new(kind, self.name)
+        let kind = if self.table.is_host { Kind::Host } else { Kind::Tunnel };
+        ObjectRef::new(kind, &self.table.name)
     }
 }
 
@@ -315,15 +364,12 @@ fn between(here: &Host, there: &Host, family: Option<IpFamily>) -> Option<(IpAdd
     families.into_iter().find_map(|f| Some((here.vtep.get(f)?, there.vtep.get(f)?)))
 }
 
-/// The table of the underlay; empty on a host without.
-pub(super) fn build(local: &Local<'_>, numbering: &Numbering) -> UnderlayTable {
+/// Writes what does not belong to a bridge; nothing on a host without an underlay.
+pub(super) fn update(local: &Local<'_>, numbering: &Numbering, table: &mut UnderlayTable) {
     let underlay = &local.underlay;
-    let Some(host) = underlay.host else { return UnderlayTable::default() };
-    if host.underlay.is_empty() && host.vtep.is_empty() {
-        return UnderlayTable::default();
-    }
+    let Some(host) = underlay.joined_host() else { return };
     let port_of = |port: &Name| numbering.port_id(port).unwrap_or_default();
-    let peers = underlay.peers.iter().map(|peer| {
+    let peers = underlay.peers.list.iter().map(|peer| {
         let port = port_of(&peer.port);
         PeerTable { port, ..peer.table.clone() }
     });
@@ -341,15 +387,11 @@ pub(super) fn build(local: &Local<'_>, numbering: &Numbering) -> UnderlayTable {
         of_links.chain(host.vtep.addresses()).chain(host.anycast_vtep).collect();
     let vxlan = underlay.zones.iter().filter(|zone| zone.kind == TunnelKind::Vxlan);
     let ports: BTreeSet<u16> = vxlan.map(|zone| zone.udp_port).collect();
-    UnderlayTable {
-        links: links.collect(),
-        local: addresses.into_iter().collect(),
-        peers: peers.collect(),
-        vnis: vnis(local, numbering).into_iter().collect(),
-        groups: FloodGroups::default(),
-        vxlan_ports: ports.into_iter().collect(),
-        reserved: Some(reserved::in_tunnels()),
-    }
+    table.links = links.collect();
+    table.local = addresses.into_iter().collect();
+    table.peers = peers.collect();
+    table.vxlan_ports = ports.into_iter().collect();
+    table.reserved = Some(reserved::in_tunnels());
 }
 
 /// Who speaks for the segment of a VLAN link: of others than the host that forwards it, those that share it and,
@@ -365,34 +407,32 @@ fn speakers(local: &Local<'_>, key: &LinkKey) -> Speakers {
     Speakers::Only(way.into_iter().chain(sharing).collect())
 }
 
-/// Every bridge with a VNI and a learning domain here.
-fn vnis(local: &Local<'_>, numbering: &Numbering) -> BTreeMap<Vni, VniTable> {
-    let mut vnis = BTreeMap::new();
-    for bridge in local.topology.bridges.values() {
-        let domain = bridge_domain(local, &bridge.name);
-        let (Some(vni), Some(fid)) = (bridge.vni, numbering.fid_of(&domain)) else { continue };
-        let member =
-            |peer: &LocalPeer<'_>| numbering.member_of(&domain, &Place::Peer(peer.port.clone()));
-        let members: BTreeMap<PeerId, MemberId> = (0..)
-            .map(PeerId)
-            .zip(&local.underlay.peers)
-            .filter_map(|(id, peer)| Some((id, member(peer)?)))
-            .collect();
-        let (transparent, is_up) = (bridge.transparent, bridge.admin.is_up());
-        let dot1q_tunnel = bridge.dot1q_tunnel;
-        let segments = BTreeMap::new();
-        vnis.insert(vni, VniTable { fid, transparent, dot1q_tunnel, is_up, members, segments });
-    }
-    for (key, link) in &local.topology.vlan_links {
-        let (domain, segment) = (bridge_domain(local, &link.bridge), local.segment_id(key));
-        let vni = local.topology.bridges.get(&link.bridge).and_then(|bridge| bridge.vni);
-        let member = numbering.member_of(&domain, &Place::segment(key));
-        if let (Some(table), Some(member)) = (vni.and_then(|vni| vnis.get_mut(&vni)), member)
-            && segment != SegmentId::NONE
-        {
-            let speakers = speakers(local, key);
-            table.segments.insert(segment, SegmentTable { member, speakers });
-        }
-    }
-    vnis
+/// What the VNI of a bridge leads to. `table` still floods to every peer.
+pub(super) fn vni(
+    local: &Local<'_>,
+    numbering: &Numbering,
+    bridge: &Bridge,
+    table: &FidTable,
+) -> Option<(Vni, VniTable)> {
+    local.underlay.joined_host()?;
+    let domain = bridge_domain(local, &bridge.name);
+    let (vni, fid) = bridge.vni.zip(numbering.fid_of(&domain))?;
+    let peer = |member: &MemberId| match table.members[member.index()].route {
+        MemberRoute::Tunnel { peer, .. } => Some((peer, *member)),
+        MemberRoute::Port { .. } | MemberRoute::Retired => None,
+    };
+    let segments = local.index.links_of_bridge(&bridge.name).filter_map(|key| {
+        let segment = Some(local.segment_id(key)).filter(|id| *id != SegmentId::NONE)?;
+        let member = numbering.member_of(&domain, &Place::segment(key))?;
+        Some((segment, SegmentTable { member, speakers: speakers(local, key) }))
+    });
+    let table = VniTable {
+        fid,
+        transparent: bridge.transparent,
+        dot1q_tunnel: bridge.dot1q_tunnel,
+        is_up: bridge.admin.is_up(),
+        members: table.flood.iter().filter_map(peer).collect(),
+        segments: segments.collect(),
+    };
+    Some((vni, table))
 }

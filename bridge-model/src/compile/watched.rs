@@ -3,7 +3,7 @@
 use super::local::{Local, LocalTrunk};
 use crate::election;
 use crate::topology::LinkKey;
-use crate::types::{InterfaceId, MacAddr, Name, Tpid, VlanId};
+use crate::types::{InterfaceId, MacAddr, Name, SharedMap, Tpid, VlanId};
 
 /// A port of this host on which loop detection probes.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -26,9 +26,11 @@ pub struct Watched {
     pub is_usable: bool,
     /// It sends probes without having received one.
     pub sends_probes: bool,
-    /// Its bridge ports, ascending by VID.
-    pub places: Vec<Watch>,
+    /// Its bridge ports, by outer and inner VID.
+    pub places: Places,
 }
+
+type Places = SharedMap<(Option<VlanId>, Option<VlanId>), Watch>;
 
 /// A bridge port: one VLAN of a trunk, or an access port.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -78,7 +80,7 @@ pub fn probe_source(own: MacAddr) -> MacAddr {
 
 /// The ports of this host that are up, each with its bridge ports that forward or are blocked.
 /// Loops in VLANs that only pass from trunk to trunk are left to the fabric.
-pub(super) fn build(local: &Local<'_>) -> Vec<Watched> {
+pub(super) fn build(local: &Local<'_>, previous: &[Watched]) -> Vec<Watched> {
     let mac = |interface: InterfaceId| {
         local
             .view
@@ -95,7 +97,7 @@ pub(super) fn build(local: &Local<'_>) -> Vec<Watched> {
         untagged_vid: trunk.trunk.untagged_vid(),
         is_usable: trunk.is_usable,
         sends_probes: trunk.trunk.loop_probes,
-        places: places(local, trunk),
+        places: places(local, trunk, previous),
     });
     let accesses = local.accesses.iter().filter(|access| access.is_up).map(|access| Watched {
         port: access.port.name.clone(),
@@ -107,28 +109,36 @@ pub(super) fn build(local: &Local<'_>) -> Vec<Watched> {
         untagged_vid: None,
         is_usable: local.has_carrier(access.interface),
         sends_probes: access.port.loop_probes,
-        places: vec![Watch {
-            vid: None,
-            inner_vid: None,
-            bridge: Hashed::of(&access.bridge.name),
-            segment: None,
-            transits: false,
-            takes_tags: access.bridge.dot1q_tunnel,
-            is_open: access.is_usable,
-        }],
+        places: [(
+            (None, None),
+            Watch {
+                vid: None,
+                inner_vid: None,
+                bridge: Hashed::of(&access.bridge.name),
+                segment: None,
+                transits: false,
+                takes_tags: access.bridge.dot1q_tunnel,
+                is_open: access.is_usable,
+            },
+        )]
+        .into(),
     });
     trunks.chain(accesses).collect()
 }
 
-fn places(local: &Local<'_>, trunk: &LocalTrunk<'_>) -> Vec<Watch> {
+fn places(local: &Local<'_>, trunk: &LocalTrunk<'_>, previous: &[Watched]) -> Places {
+    let previous = previous.iter().find(|one| one.port == trunk.trunk.name);
+    let mut places = previous.map(|one| one.places.clone()).unwrap_or_default();
+    for key in local.extent.removed_from(&trunk.gateway.name) {
+        places.remove(&(Some(key.vid), key.inner_vid));
+    }
     let allowed = local.topology.carried_vids(trunk.trunk);
-    let links = local.topology.links_of(&trunk.gateway.name);
-    let places = links.filter_map(|link| {
+    for link in local.links_of_gateway(&trunk.gateway.name) {
         let vid = link.key.vid;
         let is_open = trunk.forwards.contains(vid);
         let is_shut = || trunk.shut.is_some_and(|shut| shut.of_vid(vid).is_some());
         let is_watched = is_open || allowed.contains(vid) && is_shut();
-        is_watched.then(|| Watch {
+        let watch = Watch {
             vid: Some(vid),
             inner_vid: link.key.inner_vid,
             bridge: Hashed::of(&link.bridge),
@@ -136,9 +146,15 @@ fn places(local: &Local<'_>, trunk: &LocalTrunk<'_>) -> Vec<Watch> {
             transits: trunk.gateway.transits(),
             takes_tags: false,
             is_open,
-        })
-    });
-    places.collect()
+        };
+        let key = (watch.vid, watch.inner_vid);
+        if is_watched {
+            places.insert(key, watch);
+        } else {
+            places.remove(&key);
+        }
+    }
+    places
 }
 
 #[cfg(test)]

@@ -10,13 +10,18 @@ use crate::types::Name;
 impl Topology {
     /// The bridges whose floods reach an external VTEP by their group, and not by a copy of its own.
     pub fn flooded_by_group<'t>(&'t self, tunnel: &'t Tunnel) -> impl Iterator<Item = &'t Bridge> {
+        let bridges = tunnel.bridges.iter().filter_map(|name| self.bridges.get(name));
+        bridges.filter(|bridge| self.joins_group(tunnel, bridge))
+    }
+
+    /// Whether a tunnel gets the floods of one of its bridges by that bridge's group.
+    pub(crate) fn joins_group(&self, tunnel: &Tunnel, bridge: &Bridge) -> bool {
         let zone = self.tunnel_zones.get(&tunnel.zone);
         let is_vxlan = zone.is_some_and(|zone| zone.kind == TunnelKind::Vxlan);
         let joins = move |group: IpAddr| {
             is_vxlan && !tunnel.ingress_replication && group.is_ipv4() == tunnel.remote.is_ipv4()
         };
-        let bridges = tunnel.bridges.iter().filter_map(|name| self.bridges.get(name));
-        bridges.filter(move |bridge| bridge.flood_group.is_some_and(joins))
+        bridge.flood_group.is_some_and(joins)
     }
 
     pub(super) fn check_flood_groups(&self, errors: &mut Errors) {

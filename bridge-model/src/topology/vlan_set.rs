@@ -18,6 +18,14 @@ const fn place(vid: VlanId) -> (usize, u64) {
 }
 
 impl VlanSet {
+    /// Every VID, from 1 to 4094.
+    pub fn all() -> Self {
+        let mut words = [u64::MAX; WORDS];
+        words[0] <<= 1;
+        words[WORDS - 1] >>= 1;
+        Self(Box::new(words))
+    }
+
     /// Whether `vid` is a member.
     pub fn contains(&self, vid: VlanId) -> bool {
         let (word, bit) = place(vid);
@@ -186,6 +194,7 @@ mod tests {
         let all: VlanSet = VlanId::all().collect();
         assert_eq!((all.len(), all.to_string().as_str()), (4094, "1-4094"));
         assert!(all.iter().eq(VlanId::all()));
+        assert_eq!(all, VlanSet::all());
         for vid in VlanId::all() {
             let one: VlanSet = [vid].into_iter().collect();
             assert!(one.iter().eq([vid]) && one.contains(vid), "{vid}");

@@ -1,6 +1,7 @@
 //! The compiler: limits of a host, numbers that stay, and size at 4094 VLANs.
 
 mod attached;
+mod incremental;
 mod lags;
 mod overlay;
 mod properties;

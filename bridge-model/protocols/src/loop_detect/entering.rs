@@ -25,20 +25,17 @@ pub fn entering(before: &Topology, after: &Topology, host: &Name) -> Vec<(Name, 
             // With transit the VLAN already passes from trunk to trunk, and must not stop.
             && !gateway.is_some_and(GatewayBridge::transits)
     };
+    let changed = before.vlan_links.diff(&after.vlan_links).into_iter();
     let new: Vec<&VlanLink> =
-        after.vlan_links.values().filter(is_new).take(VLANS_MAX + 1).collect();
+        changed.filter_map(|(_, _, link)| link).filter(is_new).take(VLANS_MAX + 1).collect();
     if new.is_empty() || new.len() > VLANS_MAX {
         return Vec::new();
     }
-    let mut port_count: BTreeMap<&Name, u32> = new.iter().map(|link| (&link.bridge, 0)).collect();
-    let bound = after.access_ports.values().filter(|port| port.binding.is_some());
-    let bridges = after.vlan_links.values().map(|link| &link.bridge);
-    for bridge in bridges.chain(bound.map(|port| &port.bridge)) {
-        if let Some(count) = port_count.get_mut(bridge) {
-            *count += 1;
-        }
-    }
-    let joins = |link: &&&VlanLink| port_count.get(&link.bridge).is_some_and(|count| *count > 1);
+    let index = after.index();
+    let joins = |link: &&&VlanLink| {
+        index.links_of_bridge(&link.bridge).nth(1).is_some()
+            || index.bound_ports(&link.bridge).next().is_some()
+    };
     let trunks = |link: &VlanLink| {
         let key = link.key.clone();
         let is_here = move |trunk: &&bridge_model::topology::TrunkPort| {

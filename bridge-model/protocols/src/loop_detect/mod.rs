@@ -29,6 +29,7 @@ mod probe;
 mod suspects;
 
 use std::collections::{BTreeMap, BTreeSet, VecDeque};
+use std::ops::Bound::{Excluded, Unbounded};
 use std::time::Duration;
 
 use bridge_model::catalog::reason::DropReason;
@@ -86,12 +87,12 @@ pub struct LoopDetector {
     run: u64,
     credentials: Option<(ClusterId, ClusterKey)>,
     envelope: Envelope,
-    ports: Vec<Watched>,
-    /// The position of each bridge port in `ports`.
-    positions: BTreeMap<Origin, (usize, usize)>,
+    /// By the hash of their names.
+    ports: BTreeMap<Hashed, Watched>,
     /// The bridge ports that pass data and send probes, in the order of the rotation.
-    open: Vec<Origin>,
-    turn: usize,
+    open: BTreeSet<Origin>,
+    /// The one whose turn it was last.
+    turn: Option<Origin>,
     turn_at: Duration,
     /// Bridge ports that probe out of turn, and when.
     urgent: BTreeMap<Origin, Duration>,
@@ -114,10 +115,9 @@ impl LoopDetector {
             run,
             credentials: None,
             envelope: Envelope::default(),
-            ports: Vec::new(),
-            positions: BTreeMap::new(),
-            open: Vec::new(),
-            turn: 0,
+            ports: BTreeMap::new(),
+            open: BTreeSet::new(),
+            turn: None,
             turn_at: Duration::ZERO,
             urgent: BTreeMap::new(),
             probed: BTreeMap::new(),
@@ -148,26 +148,53 @@ impl LoopDetector {
     /// Takes the ports of a new site, or new link states. A block ends if its bridge port is gone
     /// or administratively down. New bridge ports probe at once, if there are few.
     pub fn configure(&mut self, now: Duration, ports: Vec<Watched>) {
-        let before: BTreeSet<Origin> = std::mem::take(&mut self.open).into_iter().collect();
-        self.positions.clear();
-        for (at, port) in ports.iter().enumerate() {
-            for (index, watch) in port.places.iter().enumerate() {
-                let origin = self.origin(port, watch);
-                self.positions.insert(origin, (at, index));
-                if watch.is_open && port.is_usable && port.sends_probes {
-                    self.open.push(origin);
-                }
+        let ports = ports.into_iter().map(|port| (Hashed::of(&port.port), port)).collect();
+        let before = std::mem::replace(&mut self.ports, ports);
+        let mut new = Vec::new();
+        for origin in self.changed_since(&before) {
+            let is_open = |(port, watch): (&Watched, &Watch)| {
+                watch.is_open && port.is_usable && port.sends_probes
+            };
+            if !self.watch(&origin).is_some_and(is_open) {
+                self.open.remove(&origin);
+            } else if self.open.insert(origin) {
+                new.push(origin);
             }
         }
-        self.ports = ports;
-        let new = self.open.iter().filter(|origin| !before.contains(origin)).copied();
-        let new: Vec<Origin> = new.take(NEW + 1).collect();
         if new.len() <= NEW {
             for origin in new {
                 self.probe_soon(now, origin);
             }
         }
-        self.blocks.retain(|origin| self.positions.contains_key(origin));
+        let mut blocks = std::mem::take(&mut self.blocks);
+        blocks.retain(|origin| self.watch(origin).is_some());
+        self.blocks = blocks;
+    }
+
+    /// The bridge ports that may have joined or left the rotation.
+    fn changed_since(&self, before: &BTreeMap<Hashed, Watched>) -> Vec<Origin> {
+        let state = |port: &Watched| (port.is_access, port.is_usable, port.sends_probes);
+        let mut changed = Vec::new();
+        for (ours, theirs) in [(before, &self.ports), (&self.ports, before)] {
+            for (name, port) in ours {
+                let origin = |watch| self.origin(port, watch);
+                match theirs.get(name).filter(|other| state(other) == state(port)) {
+                    Some(other) => {
+                        let differences = port.places.diff(&other.places).into_iter();
+                        changed.extend(differences.filter_map(|(_, watch, _)| watch).map(origin));
+                    }
+                    None => changed.extend(port.places.values().map(origin)),
+                }
+            }
+        }
+        changed
+    }
+
+    /// A bridge port of this host, with its port.
+    fn watch(&self, origin: &Origin) -> Option<(&Watched, &Watch)> {
+        let port = self.ports.get(&origin.port)?;
+        let watch = port.places.get(&(origin.vid, origin.inner_vid))?;
+        ((origin.host, origin.is_access) == (self.host, port.is_access)).then_some((port, watch))
     }
 
     fn origin(&self, port: &Watched, watch: &Watch) -> Origin {
@@ -208,8 +235,8 @@ impl LoopDetector {
     /// The blocks that loops caused, each with the name of its port.
     pub fn blocks(&self) -> impl Iterator<Item = (&Name, &Block)> {
         self.blocks.iter().filter_map(|block| {
-            let (port, _) = self.positions.get(&block.origin)?;
-            Some((&self.ports.get(*port)?.port, block))
+            let (port, _) = self.watch(&block.origin)?;
+            Some((&port.port, block))
         })
     }
 
@@ -239,13 +266,18 @@ impl LoopDetector {
     fn arrival(&self, interface: InterfaceId, header: &Header) -> Option<(Origin, Watch)> {
         let vid = |tag: Option<VlanTag>| tag.and_then(|tag| VlanId::new(tag.vid_raw()).ok());
         let (outer, inner) = (vid(header.outer), vid(header.inner));
-        let takes_tags = |port: &Watched| port.places.first().is_some_and(|one| one.takes_tags);
+        let takes_tags =
+            |port: &Watched| port.places.values().next().is_some_and(|one| one.takes_tags);
         let is_tagged = |port: &Watched| {
             outer.is_none()
                 || takes_tags(port)
                 || header.outer.is_some_and(|tag| tag.tpid == port.tpid)
         };
-        let here = self.ports.iter().filter(|port| port.interfaces.contains(&interface));
+        // On one interface, a trunk comes before an access port.
+        let ports = [false, true].into_iter().flat_map(|is_access| {
+            self.ports.values().filter(move |port| port.is_access == is_access)
+        });
+        let here = ports.filter(|port| port.interfaces.contains(&interface));
         here.filter(|port| is_tagged(port)).find_map(|port| {
             let outer = outer.or(port.native).filter(|_| !takes_tags(port));
             let name = Hashed::of(&port.port);
@@ -257,8 +289,8 @@ impl LoopDetector {
                 host: self.host,
             };
             [origin(None), origin(inner)].into_iter().find_map(|origin| {
-                let (_, at) = self.positions.get(&origin)?;
-                Some((origin, *port.places.get(*at)?))
+                let (_, watch) = self.watch(&origin)?;
+                Some((origin, *watch))
             })
         })
     }
@@ -331,7 +363,7 @@ impl LoopDetector {
     /// Schedules an urgent probe, at most one in each [`GAP`].
     fn probe_soon(&mut self, now: Duration, origin: Origin) {
         let earliest = self.probed.get(&origin).map_or(now, |last| *last + GAP).max(now);
-        if self.positions.contains_key(&origin) {
+        if self.watch(&origin).is_some() {
             self.urgent.entry(origin).or_insert(earliest);
         }
     }
@@ -356,8 +388,7 @@ impl LoopDetector {
     }
 
     fn sends_probes(&self, origin: &Origin) -> bool {
-        let port = self.positions.get(origin).and_then(|(port, _)| self.ports.get(*port));
-        port.is_some_and(|port| port.sends_probes)
+        self.watch(origin).is_some_and(|(port, _)| port.sends_probes)
     }
 
     fn find(&self, location: &MacLocation<'_>) -> Option<Origin> {
@@ -366,7 +397,7 @@ impl LoopDetector {
         let trunk = Origin { is_access: false, port, vid, inner_vid, host };
         // Behind an access port, the VID is payload.
         let access = Origin { is_access: true, port, vid: None, inner_vid: None, host };
-        [trunk, access].into_iter().find(|origin| self.positions.contains_key(origin))
+        [trunk, access].into_iter().find(|origin| self.watch(origin).is_some())
     }
 
     /// Does what is due, and returns the probes to send. Call it every few milliseconds.
@@ -412,16 +443,15 @@ impl LoopDetector {
         self.turn_at = self.turn_at.max(now.saturating_sub(LATE));
         while self.turn_at <= now {
             self.turn_at += pause;
-            self.turn = (self.turn + 1) % self.open.len();
-            due.extend(self.open.get(self.turn));
+            let mut later = self.open.range((self.turn.map_or(Unbounded, Excluded), Unbounded));
+            self.turn = later.next().or(self.open.first()).copied();
+            due.extend(self.turn);
         }
     }
 
     fn probe(&mut self, origin: Origin) -> Option<Outgoing> {
         let (cluster, key) = self.credentials.as_ref()?;
-        let (port, watch) = self.positions.get(&origin)?;
-        let port = self.ports.get(*port).filter(|port| port.is_usable)?;
-        let watch = port.places.get(*watch)?;
+        let (port, watch) = self.watch(&origin).filter(|(port, _)| port.is_usable)?;
         let probe = Probe {
             cluster: *cluster,
             run: self.run,
@@ -431,13 +461,15 @@ impl LoopDetector {
             bridge: watch.bridge,
             segment: watch.segment,
         };
-        self.sequence += 1;
         let mut frame = probe.frame(key, self.envelope, port.mac, port.tpid);
         // A probe finds only the paths that frames with its own tags take.
         if origin.inner_vid.is_none() && origin.vid.is_some() && origin.vid == port.untagged_vid {
             frame.drain(ADDRESSES_LEN..ADDRESSES_LEN + TAG_LEN);
         }
-        Some(Outgoing { port: port.port.clone(), interface: *port.interfaces.first()?, frame })
+        let outgoing =
+            Outgoing { port: port.port.clone(), interface: *port.interfaces.first()?, frame };
+        self.sequence += 1;
+        Some(outgoing)
     }
 }
 

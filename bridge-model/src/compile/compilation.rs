@@ -1,0 +1,196 @@
+//! The steps of a compile, and what one compile keeps for the next (ADR 46).
+//!
+//! Each step rewrites the part of the tables that an [`Extent`] names. A full compile takes the same steps over empty
+//! tables.
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+
+use super::extent::{self, Extent, Inputs};
+use super::fids::Plan;
+use super::interfaces::TrunkClasses;
+use super::local::Local;
+use super::notes::Notes;
+use super::underlay::{Peers, Underlay};
+use super::{
+    CompileError, Compiled, FidTable, HostView, Numbering, fids, groups, interfaces, lags, mirrors,
+    passing, underlay, watched,
+};
+use crate::topology::{Topology, VlanSet};
+use crate::types::{Fid, Name, PortId};
+
+/// A compiled site, from which a similar one is compiled at the cost of the difference.
+#[derive(Clone, Debug)]
+pub struct Compilation {
+    /// With what a controller adds.
+    site: Topology,
+    view: HostView,
+    numbering: Numbering,
+    peers: Arc<Peers>,
+    output: Output,
+    bridge_count: usize,
+    is_unaffected: bool,
+}
+
+/// The result, and the intermediate results that are too costly to work out for each change.
+#[derive(Clone, Debug, Default)]
+struct Output {
+    compiled: Compiled,
+    /// By trunk, the VIDs for which it is elected.
+    elected: BTreeMap<Name, VlanSet>,
+    classes: TrunkClasses,
+    /// The ports that are no peers.
+    local_ports: Vec<PortId>,
+    notes: Notes,
+}
+
+impl Compilation {
+    /// Compiles in full, as [`compile`](super::compile) does.
+    pub fn new(
+        site: &Topology,
+        view: &HostView,
+        numbering: &mut Numbering,
+    ) -> Result<Self, CompileError> {
+        Self::after(None, site, view, numbering)
+    }
+
+    /// The same result as that of [`new`](Self::new). It shares with this one what has not changed.
+    ///
+    /// `numbering` is the one that this compilation left, with any numbers retired or released since.
+    pub fn next(
+        &self,
+        site: &Topology,
+        view: &HostView,
+        numbering: &mut Numbering,
+    ) -> Result<Self, CompileError> {
+        Self::after(Some(self), site, view, numbering)
+    }
+
+    /// The result.
+    pub const fn compiled(&self) -> &Compiled {
+        &self.output.compiled
+    }
+
+    /// How many bridges had to be compiled.
+    pub const fn bridge_count(&self) -> usize {
+        self.bridge_count
+    }
+
+    /// This host has no part in what changed since the previous compilation, so the result is the same.
+    pub const fn is_unaffected(&self) -> bool {
+        self.is_unaffected
+    }
+
+    fn inputs(&self) -> Inputs<'_> {
+        Inputs {
+            site: &self.site,
+            view: &self.view,
+            numbering: &self.numbering,
+            peers: &self.peers,
+        }
+    }
+
+    fn after(
+        previous: Option<&Self>,
+        site: &Topology,
+        view: &HostView,
+        numbering: &mut Numbering,
+    ) -> Result<Self, CompileError> {
+        // The merged site inherits the index, if it exists by then.
+        site.index();
+        let site = &*view.fabric.over(site);
+        let previous = previous.filter(|old| extent::has_same_structure(old.inputs(), site, view));
+        let same_peers = previous.filter(|old| extent::has_same_peers(old.inputs(), site, view));
+        let mut next = numbering.clone();
+        let underlay =
+            Underlay::new(site, view, same_peers.map(|old| Arc::clone(&old.peers)), &mut next);
+        let peers = Arc::clone(&underlay.peers);
+        let inputs = Inputs { site, view, numbering, peers: &peers };
+        let partial = previous.and_then(|old| Some((old, Extent::between(old.inputs(), inputs)?)));
+        let (previous, extent) = partial.unzip();
+        let extent = extent.unwrap_or_else(|| Extent::whole(site, &view.host));
+        let is_unaffected = same_peers.is_some_and(|old| old.view == *view)
+            && extent.bridges.is_empty()
+            && extent.vids.is_empty()
+            && !extent.is_whole;
+        let mut output = previous.map(|old| old.output.clone()).unwrap_or_default();
+        if !is_unaffected {
+            let local = Local::new(site, view, &extent, underlay, &mut output.elected);
+            output.update(&local, previous, &mut next)?;
+        }
+        numbering.clone_from(&next);
+        let (site, view, bridge_count) = (site.clone(), view.clone(), extent.bridges.len());
+        Ok(Self { site, view, numbering: next, peers, output, bridge_count, is_unaffected })
+    }
+}
+
+impl Output {
+    fn update(
+        &mut self,
+        local: &Local<'_>,
+        previous: Option<&Compilation>,
+        numbering: &mut Numbering,
+    ) -> Result<(), CompileError> {
+        let plan = Plan::new(local);
+        plan.number(local, numbering)?;
+        if let Some(previous) = previous {
+            self.clear(local.extent, previous);
+        }
+        let Compiled { tables, static_macs, watched, notes } = &mut self.compiled;
+        if previous.is_none_or(|old| !Arc::ptr_eq(&old.peers, &local.underlay.peers)) {
+            underlay::update(local, numbering, &mut tables.underlay);
+        }
+        let old_names = previous.map(|old| old.numbering.port_names().clone()).unwrap_or_default();
+        interfaces::update_ports(
+            local,
+            numbering,
+            &old_names,
+            &mut self.local_ports,
+            &mut tables.ports,
+        );
+        plan.write(local, numbering, tables);
+        let old_groups = previous.map(|old| &old.compiled().tables.underlay.groups);
+        if old_groups.is_none_or(|old| old.by_vni != tables.underlay.groups.by_vni) {
+            groups::join(local, &mut tables.underlay.groups);
+        }
+        interfaces::update(local, numbering, &mut self.classes, &mut tables.interfaces);
+        tables.lags = lags::build(local, numbering);
+        tables.passing.extend(passing::build(local, numbering));
+        tables.passing.sort_by(|a, b| (&a.gateway_bridge, a.vid).cmp(&(&b.gateway_bridge, b.vid)));
+        let mut of_mirrors = Vec::new();
+        tables.mirrors = mirrors::build(local, numbering, &mut of_mirrors);
+        *watched = watched::build(local, watched);
+        for bridge in &local.extent.bridges {
+            let of_macs = fids::add_static_macs(local, numbering, bridge, static_macs);
+            let table =
+                numbering.fid_of_bridge(bridge, None).and_then(|fid| tables.fids.get(fid.index()));
+            self.notes.update_bridge(local, bridge, table, of_macs);
+        }
+        self.notes.transit.update(local);
+        *notes = self.notes.list(local, of_mirrors);
+        Ok(())
+    }
+
+    /// Removes what stands under the old fids and VNIs of `extent`.
+    fn clear(&mut self, extent: &Extent, previous: &Compilation) {
+        let Compiled { tables, static_macs, .. } = &mut self.compiled;
+        for domain in extent.domains(&previous.numbering) {
+            if let Some(fid) = previous.numbering.fid_of(&domain) {
+                tables.fids.fill(domain.indices(fid), FidTable::default());
+            }
+        }
+        let is_kept = |fid: Fid| tables.fids[fid.index()].owner.is_some();
+        tables.passing.retain(|passing| is_kept(passing.fid));
+        for bridge in extent.bridges.iter().filter_map(|name| previous.site.bridges.get(name)) {
+            if let Some(vni) = &bridge.vni {
+                tables.underlay.vnis.remove(vni);
+                tables.underlay.groups.by_vni.remove(vni);
+            }
+            for key in previous.site.statics_of(&bridge.name).map(|entry| &entry.key) {
+                if let Some(fid) = previous.numbering.fid_of_bridge(&key.bridge, key.payload_vid) {
+                    static_macs.remove(&(fid, key.mac));
+                }
+            }
+        }
+    }
+}

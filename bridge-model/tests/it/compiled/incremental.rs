@@ -1,0 +1,211 @@
+//! The incremental compile: it equals the full one, and its work follows the change.
+
+use std::sync::Arc;
+
+use bridge_model::assignment::{Assignment, Assignments, Line, Table};
+use bridge_model::catalog::reason::DropReason;
+use bridge_model::compile::{Compilation, HostView, Leases, Link, Numbering, Scope, compile};
+use bridge_model::replicated::NodeId;
+use bridge_model::topology::{
+    AccessPort, AdminState, Binding, Bridge, LinkKey, Topology, VlanLink,
+};
+use bridge_model::types::{Name, SharedMap, VlanId, Vni};
+use proptest::prelude::*;
+use proptest::test_runner::{RngSeed, TestRng};
+
+use super::rights::{gateways, leased, vlan};
+use crate::generated::{HOSTS, INTERFACES, PEER_NAMES, site};
+use crate::world::{name, view};
+
+const VIDS: [u16; 4] = [1, 2, 77, 4094];
+const GATEWAYS: [&str; 2] = ["g0", "g1"];
+const PORTS: [&str; 5] = ["t0", "t1", "t2", "p0", "p1"];
+const BRIDGES: [&str; 3] = ["b0", "b1", "b2"];
+
+#[derive(Clone, Debug)]
+struct Dice(TestRng);
+
+impl Dice {
+    fn below(&mut self, count: usize) -> usize {
+        self.0.next_u32() as usize % count.max(1)
+    }
+
+    fn name(&mut self, names: &[&str]) -> Name {
+        name(names[self.below(names.len())])
+    }
+
+    fn vid(&mut self) -> VlanId {
+        vlan(VIDS[self.below(VIDS.len())])
+    }
+
+    fn key<K: Ord + Clone, V>(&mut self, map: &SharedMap<K, V>) -> Option<K> {
+        map.keys().nth(self.below(map.len())).cloned()
+    }
+
+    /// Removes an object, or takes one from `donor`.
+    fn edit<K: Ord + Clone, V: Clone>(
+        &mut self,
+        map: &mut SharedMap<K, V>,
+        donor: &SharedMap<K, V>,
+    ) {
+        if self.below(3) == 0 {
+            self.key(map).and_then(|key| map.remove(&key));
+        } else {
+            map.extend(self.key(donor).map(|key| (key.clone(), donor[&key].clone())));
+        }
+    }
+
+    fn change_site(&mut self, site: &mut Topology, donor: &Topology) {
+        match self.below(16) {
+            0 => self.edit(&mut site.bridges, &donor.bridges),
+            1..4 => self.edit(&mut site.vlan_links, &donor.vlan_links),
+            4..7 => self.edit(&mut site.access_ports, &donor.access_ports),
+            7..9 => self.edit(&mut site.static_macs, &donor.static_macs),
+            9..11 => self.edit(&mut site.tunnels, &donor.tunnels),
+            11 => self.edit(&mut site.trunks, &donor.trunks),
+            12 => {
+                if let Some(tunnel) =
+                    self.key(&site.tunnels).and_then(|key| site.tunnels.get_mut(&key))
+                {
+                    tunnel.bridges =
+                        BRIDGES.into_iter().filter(|_| self.below(2) == 0).map(name).collect();
+                }
+            }
+            13 => {
+                if let Some(bridge) = site.bridges.get_mut(&self.name(&BRIDGES)) {
+                    bridge.admin =
+                        if self.below(3) == 0 { AdminState::Down } else { AdminState::Up };
+                }
+            }
+            _ => {
+                let key = LinkKey {
+                    gateway_bridge: name("g0"),
+                    vid: self.vid(),
+                    inner_vid: Some(self.vid()),
+                };
+                site.vlan_links
+                    .insert(key.clone(), VlanLink { key, bridge: self.name(&BRIDGES), join: true });
+            }
+        }
+    }
+
+    fn change_host(&mut self, site: &Topology, view: &mut HostView, numbering: &mut Numbering) {
+        match self.below(12) {
+            0 => view.peers_down = [self.name(&PEER_NAMES)].into(),
+            1 => view.path_mtus = [(self.name(&PEER_NAMES), 1300)].into(),
+            2..5 => {
+                let vid = (self.below(3) > 0).then(|| self.vid());
+                view.shut.entry(self.name(&PORTS)).or_default().add(vid, DropReason::LoopCut);
+            }
+            5 | 6 => view.shut.clear(),
+            7 => drop(numbering.retire(site, &Scope::Port(self.name(&PORTS)))),
+            8 => view.interfaces[self.below(3)].link = [Link::Up, Link::Down][self.below(2)],
+            9 => {
+                let vni = Vni::new([5000, 5001, 9][self.below(3)]).unwrap();
+                Arc::make_mut(&mut view.fabric).vnis = [(self.name(&BRIDGES), vni)].into();
+            }
+            _ => numbering.release(&numbering.retired(), &numbering.retired_fids()),
+        }
+    }
+
+    fn change_leases(&mut self, leases: &mut Leases) {
+        let gateway = self.name(&GATEWAYS);
+        match self.below(3) {
+            0 => drop(leases.open.insert(gateway, [self.vid(), self.vid()].into_iter().collect())),
+            1 => {
+                leases.passing = [(gateway, [self.vid(), self.vid()].into_iter().collect())].into();
+            }
+            _ => {
+                let old = leases.assignments.current().clone();
+                let mut new = Assignment { generation: old.generation.next(), ..old.clone() };
+                let lines = VIDS.map(vlan).map(|vid| {
+                    let [designated, backup] =
+                        [(); 2].map(|()| NodeId([0, 0, 1, 2][self.below(4)]));
+                    let kept = old.segments.get(&gateway).and_then(|table| table.line(vid));
+                    (
+                        vid,
+                        kept.filter(|_| self.below(2) == 0)
+                            .unwrap_or(Line { designated, backup: Some(backup) }),
+                    )
+                });
+                new.segments.insert(gateway, Table::new(lines).unwrap());
+                leases.assignments = Arc::new(Assignments::new(new, Some(old)));
+            }
+        }
+    }
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig { rng_seed: RngSeed::Fixed(1), max_shrink_iters: 0, ..ProptestConfig::with_cases(64) })]
+
+    #[test]
+    fn after_any_changes_it_equals_the_full_compile(
+        donors in prop::collection::vec(site(), 3),
+        is_leased in any::<bool>(),
+        mut dice in Just(()).prop_perturb(|(), rng| Dice(rng)),
+    ) {
+        let hosts = (0..).map(NodeId).zip(HOSTS.map(name)).collect();
+        let leases = is_leased.then(|| Leases { hosts, ..Leases::none() });
+        let (mut site, mut view) = (donors[0].clone(), HostView { leases, ..view(&INTERFACES) });
+        let mut numbering = Numbering::default();
+        let mut last = Compilation::new(&site, &view, &mut numbering).unwrap();
+        for step in 0..80 {
+            let mut changed = site.clone();
+            match (dice.below(5), &mut view.leases) {
+                (0, _) => dice.change_host(&site, &mut view, &mut numbering),
+                (1, Some(leases)) => dice.change_leases(leases),
+                _ => dice.change_site(&mut changed, &donors[step % donors.len()]),
+            }
+            if changed.check().is_err() {
+                continue;
+            }
+            site = changed;
+            // Some changes wait, and are compiled together with the next.
+            if dice.below(4) == 0 {
+                continue;
+            }
+            let mut expected = numbering.clone();
+            let full = compile(&site, &view, &mut expected);
+            let next = last.next(&site, &view, &mut numbering);
+            prop_assert!(next.as_ref().map(Compilation::compiled) == full.as_ref(), "tables at step {step}");
+            prop_assert!(numbering == expected, "numbers at step {step}");
+            last = next.unwrap_or(last);
+        }
+    }
+}
+
+/// What a change of a site with 40 VLAN links costs host `h`.
+fn after(change: impl FnOnce(&mut Topology, &mut HostView)) -> Compilation {
+    let (mut site, mut numbering) = (gateways("lease"), Numbering::default());
+    let mut view = leased("h", &[("h", Some("a")); 40], &[1, 2]);
+    let first = Compilation::new(&site, &view, &mut numbering).unwrap();
+    assert_eq!(first.bridge_count(), 40);
+    change(&mut site, &mut view);
+    first.next(&site, &view, &mut numbering).unwrap()
+}
+
+fn add_port(site: &mut Topology, host: &str) {
+    site.bridges.insert(name("new"), Bridge::new(name("new")));
+    let binding = Binding { host: name(host), interface: name("vm") };
+    site.access_ports.insert(name("vm"), AccessPort::new(name("vm"), name("new"), Some(binding)));
+}
+
+#[test]
+fn a_change_compiles_only_its_bridge() {
+    let mut lines = [("h", Some("a")); 40];
+    lines[6] = ("a", Some("h"));
+    let changes = [
+        after(|site, _| site.vlan_links.retain(|key, _| key.vid != vlan(7))),
+        after(|site, _| add_port(site, "h")),
+        after(|_, view| *view = leased("h", &lines, &[1, 2])),
+        after(|_, view| {
+            view.shut.entry(name("t1")).or_default().add(Some(vlan(2)), DropReason::VlanEntering);
+        }),
+    ];
+    assert_eq!(changes.map(|one| (one.bridge_count(), one.is_unaffected())), [(1, false); 4]);
+}
+
+#[test]
+fn a_host_compiles_nothing_for_a_bridge_that_it_has_no_part_in() {
+    assert!(after(|site, _| add_port(site, "a")).is_unaffected());
+}
