@@ -158,6 +158,6 @@ impl LocalHost for Local {
     }
 
     fn effective_mtu(&self, bridge: &Name) -> Option<u32> {
-        peers::effective_mtu(&self.shared.site().tables, bridge).map(u32::from)
+        peers::effective_mtu(&self.shared.site(), bridge).map(u32::from)
     }
 }

@@ -60,7 +60,7 @@ impl Control {
             return Ok(());
         }
         if differences == 0 {
-            self.renumber(&running, revision);
+            self.renumber(&running, &running.topology, revision);
         } else {
             let entering = entering(&running.topology, site, &self.view.host);
             if !entering.is_empty() {
@@ -77,7 +77,10 @@ impl Control {
                     tracing::error!(%revision, why, "the revision cannot run on this host");
                 }
             })?;
-            self.publish(prepared, revision, began, Some(Cause::SiteChange));
+            match prepared {
+                Some(prepared) => self.publish(prepared, revision, began, Some(Cause::SiteChange)),
+                None => self.renumber(&running, site, revision),
+            }
             let objects = if differences == 1 { "object" } else { "objects" };
             let message = format!("site changed to revision {revision}: {differences} {objects}");
             self.shared.events.record(events::Event::new(EventType::SiteChanged, "host", message));
@@ -88,13 +91,14 @@ impl Control {
         Ok(())
     }
 
-    /// The same site has a newer revision: what runs is what is wanted.
-    fn renumber(&mut self, running: &SiteView, revision: Revision) {
+    /// A newer revision has the tables that run already.
+    fn renumber(&mut self, running: &SiteView, site: &Arc<Topology>, revision: Revision) {
         // Until its VLANs are open it does not run: the tables that open them are numbered, too.
         if !self.protection.is_entering() {
             self.publisher.number(running.epoch, revision);
         }
-        self.shared.set_site(Arc::new(SiteView { revision, ..running.clone() }));
+        let topology = Arc::clone(site);
+        self.shared.set_site(Arc::new(SiteView { topology, revision, ..running.clone() }));
     }
 
     /// Copies the site to its file. A long copy waits until the workers run the newest tables.
@@ -140,9 +144,10 @@ impl Control {
         began: Duration,
         cause: Option<Cause>,
     ) {
-        let Prepared { topology, view, numbering, compiled, image } = prepared;
+        let Prepared { topology, view, numbering, compilation, image } = prepared;
+        let compiled = compilation.compiled().clone();
         let (now, interfaces) = (self.shared.now(), self.shared.interfaces.all());
-        self.compiler.commit(numbering);
+        self.compiler.commit(numbering, compilation);
         let mut learning = self.shared.learning.lock();
         self.compiler.release(&mut learning.released);
         let host = Host { topology: &topology, view: &self.view };
@@ -159,9 +164,12 @@ impl Control {
         let withdrawn = self.compiler.note_retired(&members);
         let made = (&compiled.tables, self.publisher.published());
         let facts = Facts::new(made, &self.compiler.slots, withdrawn);
-        self.protocol.site(facts.seeded(&topology, &self.compiler.numbering));
+        self.suppressing.follow(&topology, &compiled.tables, &self.compiler.numbering);
+        self.protocol.site(facts.suppressing(&self.suppressing));
         peers::share_addresses(&interfaces, &compiled.tables.underlay);
-        peers::forget_removed(&mut self.view, &compiled.tables.underlay);
+        if compiled.tables.underlay.peers != self.shared.site().tables.underlay.peers {
+            peers::forget_removed(&mut self.view, &compiled.tables.underlay);
+        }
         self.protection.configure(now, compiled.watched);
         self.trunk_probes.configure(now, Host { topology: &topology, view: &self.view });
         for ((fid, _, mac), refusal) in refused {

@@ -4,12 +4,13 @@
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use bridge_model::compile::{Compiled, HostView, Numbering, Scope};
+use bridge_model::compile::{Compilation, HostView, Numbering, Scope};
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, Fid, MemberId};
 use fwd::counters::CounterSlots;
-use fwd::{Image, ImageParts, Released};
+use fwd::{Image, Released};
 use proto::failure::Failure;
 
 use super::errors;
@@ -20,7 +21,7 @@ pub(super) struct Prepared {
     pub(super) topology: Arc<Topology>,
     pub(super) view: HostView,
     pub(super) numbering: Numbering,
-    pub(super) compiled: Compiled,
+    pub(super) compilation: Compilation,
     pub(super) image: Arc<Image>,
 }
 
@@ -30,18 +31,11 @@ impl Prepared {
     }
 }
 
-/// Compiles `topology` and builds its image.
-fn prepare(
-    topology: &Arc<Topology>,
-    view: HostView,
-    mut numbering: Numbering,
-    parts: ImageParts<'_>,
-) -> Result<Prepared, Failure> {
-    let compiled = bridge_model::compile::compile(topology, &view, &mut numbering)
-        .map_err(|error| errors::compile(&error))?;
-    let image = Image::build(&compiled.tables, parts).map_err(|error| errors::image(&error))?;
-    let (topology, image) = (Arc::clone(topology), Arc::new(image));
-    Ok(Prepared { topology, view, numbering, compiled, image })
+/// A compiled site that has no image yet.
+struct Draft {
+    compilation: Compilation,
+    numbering: Numbering,
+    began: Duration,
 }
 
 /// What to compile.
@@ -58,6 +52,8 @@ pub(super) struct Compiler {
     pub(super) numbering: Numbering,
     pub(super) slots: CounterSlots,
     ticks_per_second: u64,
+    /// What the next compile starts from: the running site, once this thread has compiled one.
+    running: Option<Compilation>,
     /// The site that was checked last, until something is published or a number is free again.
     checked: Option<Prepared>,
     /// The bridge ports that were retired when the newest image was published.
@@ -72,25 +68,36 @@ impl Compiler {
         ticks_per_second: u64,
     ) -> Self {
         let retired = BTreeSet::new();
-        Self { shared, numbering, slots, ticks_per_second, checked: None, retired }
+        Self { shared, numbering, slots, ticks_per_second, running: None, checked: None, retired }
     }
 
     /// Returns the compiler's notes, if this host can run the site.
     pub(super) fn check(&mut self, job: Job<'_>) -> Result<Vec<String>, Failure> {
-        let prepared = self.prepare(job, self.numbering.clone())?;
-        let notes = prepared.compiled.notes.iter().map(ToString::to_string).collect();
-        self.checked = Some(prepared);
+        let draft = self.compile(job, self.numbering.clone())?;
+        let notes = draft.compilation.compiled().notes.iter().map(ToString::to_string).collect();
+        if !draft.compilation.is_unaffected() {
+            self.checked = Some(self.build(job, draft)?);
+        }
         Ok(notes)
     }
 
     /// Compiles a new revision. That is usually the site that was just checked, which is not compiled twice.
-    pub(super) fn revision(&mut self, job: Job<'_>) -> Result<Prepared, Failure> {
+    /// `None`: this host has no part in the change, and its image stays.
+    pub(super) fn revision(&mut self, job: Job<'_>) -> Result<Option<Prepared>, Failure> {
         let checked = self.checked.take().filter(|checked| {
             checked.epoch() == job.epoch
                 && checked.view == *job.view
                 && *checked.topology == **job.site
         });
-        checked.map_or_else(|| self.prepare(job, self.numbering.clone()), Ok)
+        if checked.is_some() {
+            return Ok(checked);
+        }
+        let draft = self.compile(job, self.numbering.clone())?;
+        if draft.compilation.is_unaffected() {
+            self.commit(draft.numbering, draft.compilation);
+            return Ok(None);
+        }
+        self.build(job, draft).map(Some)
     }
 
     /// Compiles the running site again, so that the MACs learned in `void` are forgotten.
@@ -115,19 +122,37 @@ impl Compiler {
     }
 
     fn prepare(&mut self, job: Job<'_>, numbering: Numbering) -> Result<Prepared, Failure> {
-        let view = job.view.clone();
+        let draft = self.compile(job, numbering)?;
+        self.build(job, draft)
+    }
+
+    fn compile(&self, job: Job<'_>, mut numbering: Numbering) -> Result<Draft, Failure> {
+        let began = self.shared.now();
+        let compilation = match &self.running {
+            Some(running) => running.next(job.site, job.view, &mut numbering),
+            None => Compilation::new(job.site, job.view, &mut numbering),
+        };
+        let compilation = compilation.map_err(|error| errors::compile(&error))?;
+        tracing::debug!(bridges = compilation.bridge_count(), "site compiled");
+        Ok(Draft { compilation, numbering, began })
+    }
+
+    fn build(&mut self, job: Job<'_>, draft: Draft) -> Result<Prepared, Failure> {
+        let Draft { compilation, numbering, began } = draft;
         let learning = self.shared.learning.lock();
         let parts = learning.learner.image_parts(job.epoch, &mut self.slots, self.ticks_per_second);
         drop(learning);
-        let begin = self.shared.now();
-        let prepared = prepare(job.site, view, numbering, parts);
-        let took = self.shared.now().saturating_sub(begin);
+        let image = Image::build(&compilation.compiled().tables, parts);
+        let image = Arc::new(image.map_err(|error| errors::image(&error))?);
+        let took = self.shared.now().saturating_sub(began);
         self.shared.timings.compile.observe(took.as_secs_f64());
-        prepared
+        let (topology, view) = (Arc::clone(job.site), job.view.clone());
+        Ok(Prepared { topology, view, numbering, compilation, image })
     }
 
-    /// Takes over the numbers of an image that is being published.
-    pub(super) fn commit(&mut self, numbering: Numbering) {
+    /// Takes over the numbers and the compilation of the site that runs from now on.
+    pub(super) fn commit(&mut self, numbering: Numbering, compilation: Compilation) {
+        self.running = Some(compilation);
         self.checked = None;
         self.numbering = numbering;
     }

@@ -35,6 +35,7 @@ use fwd::counters::CounterSlots;
 use fwd::{DropSample, PuntFrame};
 use fwd_worker::{LinkMonitor, Stopped, WorkerHandle};
 use protocols::lacp::Hold;
+use protocols::suppression::Domains;
 use rtrb::Consumer;
 
 use self::compiler::Compiler;
@@ -124,6 +125,7 @@ struct Control {
     links: LinkPoller,
     lldp: Lldp,
     shared_lags: SharedLags,
+    suppressing: Domains,
     transit: Transit,
     protocol: ProtocolHandle,
     housekeeping: Housekeeping,
@@ -153,6 +155,7 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
         links: LinkPoller::new(shared(), parts.monitor, parts.ticks_per_second),
         lldp: Lldp::default(),
         shared_lags: SharedLags::default(),
+        suppressing: Domains::default(),
         transit: parts.transit,
         protocol: parts.protocol,
         housekeeping: Housekeeping::new(shared(), parts.dpdk_log),

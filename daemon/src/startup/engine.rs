@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::thread::JoinHandle;
 use std::time::Duration;
 
+use ::protocols::suppression::Domains;
 use bridge_model::compile::{Compiled, HostView, InterfaceView, Leases, Link};
 use bridge_model::types::{Epoch, InterfaceId, Name};
 use fwd::counters::{CounterLayout, CounterSlots, Snapshot, counters};
@@ -416,7 +417,7 @@ fn speak(
         rings,
         originators,
         facts: Facts::new((&site.tables, site.epoch), &site.slots, BTreeSet::new())
-            .seeded(&site.topology, &site.numbering),
+            .suppressing(&Domains::of(&site.topology, &site.tables, &site.numbering)),
         leases: Arc::clone(leases),
         board: Arc::clone(&shared.protocols),
         requests: Arc::clone(&shared.suppression),

@@ -6,6 +6,7 @@ use bridge_model::compile::{HostView, MemberRoute, PathTable, PeerTable, Tables}
 use bridge_model::topology::{Kind, ObjectRef, Topology};
 use bridge_model::types::{Name, PeerId};
 
+use crate::state::SiteView;
 use crate::state::protocols::ProtocolView;
 
 /// Whether frames are sent to a peer.
@@ -65,7 +66,6 @@ pub fn bridges(tables: &Tables) -> Vec<BTreeSet<Name>> {
 
 /// The effective MTU of a bridge: the largest layer 3 packet, in octets, that all its tunnels carry;
 /// `None` without tunnels.
-pub fn effective_mtu(tables: &Tables, bridge: &Name) -> Option<u16> {
-    let fids = tables.fids.iter().filter(|fid| fid.owner.as_ref() == Some(bridge));
-    fids.filter_map(|fid| fid.tunnel_mtu).min()
+pub fn effective_mtu(site: &SiteView, bridge: &Name) -> Option<u16> {
+    site.tables.fids.get(site.numbering.fid_of_bridge(bridge, None)?.index())?.tunnel_mtu
 }

@@ -82,8 +82,8 @@ pub fn local(
         let lag = topology.lag_of_trunk(trunk);
         let gateway = topology.gateway_bridges.get(&trunk.gateway_bridge)?;
         let up = trunk.admin.is_up() && gateway.admin.is_up();
-        let linked = topology.linked_vids(&trunk.gateway_bridge);
-        let (interface_id, forwarding, standby) = here.trunk(binding, &linked);
+        let linked = gateway.transits().then(|| topology.linked_vids(&gateway.name));
+        let (interface_id, forwarding, standby) = here.trunk(binding, linked.as_ref());
         let link = lag.map_or_else(|| here.link(interface_id), |lag| here.link_of(lag));
         Some(PortView {
             name: trunk.name.clone(),
@@ -104,8 +104,10 @@ pub fn local(
             forwarding,
         })
     });
-    let accesses = topology.access_ports.values().filter_map(|port| {
-        let binding = port.binding.as_ref().filter(|binding| binding.host == view.host)?;
+    let index = topology.index();
+    let accesses = index.ports_of_host(&view.host).filter_map(|name| {
+        let port = topology.access_ports.get(name)?;
+        let binding = port.binding.as_ref()?;
         let bridge = topology.bridges.get(&port.bridge)?;
         let interface_id = ids.get(&binding.interface).copied();
         Some(PortView {
@@ -138,8 +140,12 @@ struct Here<'a> {
 
 impl Here<'_> {
     /// The interface of a trunk of this host, the VIDs it forwards, and whether others forward some. What
-    /// only passes from trunk to trunk, of the `linked` VIDs, others do.
-    fn trunk(&self, binding: &Binding, linked: &VlanSet) -> (Option<InterfaceId>, VlanSet, bool) {
+    /// only passes from trunk to trunk, of the `linked` VIDs of a gateway bridge with transit, others do.
+    fn trunk(
+        &self,
+        binding: &Binding,
+        linked: Option<&VlanSet>,
+    ) -> (Option<InterfaceId>, VlanSet, bool) {
         let id = self.view.interface_id(&binding.interface);
         let table = id.and_then(|id| self.tables.interfaces.get(id.index()));
         let mut forwarding = VlanSet::default();
@@ -148,7 +154,10 @@ impl Here<'_> {
         if let Some(TaggedClasses::Trunk { classes, .. }) = table.map(|table| &table.tagged) {
             for vid in VlanId::all() {
                 match classes.get(vid) {
-                    Class::Forward { fid, .. } if is_transit(*fid) && linked.contains(vid) => {
+                    Class::Forward { fid, .. }
+                        if linked.is_some_and(|linked| linked.contains(vid))
+                            && is_transit(*fid) =>
+                    {
                         standby = true;
                     }
                     Class::Forward { .. } | Class::Stacked(_) => {

@@ -4,6 +4,7 @@
 //! that their owner has confirmed lately. Everything else is flooded, and the owner's answer to that
 //! is what confirms an entry. The cache has no address of its own and invents no frame.
 
+mod domains;
 mod known;
 mod message;
 mod seeds;
@@ -15,6 +16,7 @@ use std::time::Duration;
 use bridge_model::suppression::Handling;
 use bridge_model::types::{Fid, MacAddr};
 
+pub use domains::Domains;
 use known::Known;
 use message::{Claim, Message};
 use seeds::Seeded;

@@ -200,15 +200,17 @@ pub(super) fn tunnels(
     let total = since_clear(shared);
     let sources = Sources { shared, site: &site, seen: &seen, total, now: shared.now() };
     let bridges = peers::bridges(&site.tables);
-    let peers: Vec<_> = site
+    let mut peers: Vec<_> = site
         .tables
         .underlay
         .peers
         .iter()
         .zip(&bridges)
         .filter(|(peer, _)| wanted.as_ref().is_none_or(|wanted| *wanted == peer.name))
-        .map(|(peer, bridges)| sources.peer(peer, bridges))
         .collect();
+    peers.sort_by_key(|&(peer, _)| &peer.name);
+    let peers: Vec<_> =
+        peers.into_iter().map(|(peer, bridges)| sources.peer(peer, bridges)).collect();
     match (wanted, peers.is_empty()) {
         (Some(name), true) => {
             Err(cluster::api::not_found(&format!("tunnel of this host to {name}")))

@@ -30,18 +30,15 @@ use std::sync::{Arc, mpsc};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use bridge_model::compile::{
-    FloodGroups, LagTable, Link, Numbering, PassingTable, Tables, UnderlayTable,
-};
+use bridge_model::compile::{FloodGroups, LagTable, Link, PassingTable, Tables, UnderlayTable};
 use bridge_model::lacp::Elsewhere;
-use bridge_model::topology::Topology;
-use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId, Name, PortId};
+use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId, Name, PortId, SharedMap};
 use cluster::inbox::Inbox;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use fwd::{Live, ProtocolFrame};
 use fwd_worker::{Links, Originator};
 use protocols::lacp::{Hold, WhyNot};
-use protocols::suppression::Seeds;
+use protocols::suppression::{Domains, Seeds};
 use rtrb::Consumer;
 use wire::bfd::Diagnostic;
 use wire::rarp;
@@ -61,7 +58,7 @@ pub struct Facts {
     /// By link: what its packets are counted for, and the name of that.
     pub ports: Vec<Option<(PortSlot, Name)>>,
     /// How long what is learned in a domain with `neighborSuppression` lives, by fid.
-    pub suppress: Vec<Option<Duration>>,
+    pub suppress: SharedMap<Fid, Duration>,
     /// The addresses that the site gives to static MACs in those domains.
     pub seeds: Seeds,
     /// Aggregations, each with what its frames are counted for.
@@ -104,16 +101,16 @@ impl Facts {
                 .collect(),
             image,
             table: machine_part(&tables.underlay),
-            suppress: tables.fids.iter().map(|fid| fid.suppress.then_some(fid.ageing)).collect(),
+            suppress: SharedMap::new(),
             seeds: Seeds::default(),
             withdrawn,
         }
     }
 
-    /// The same, with the seeds of the site that the tables were compiled from.
+    /// The same, with the domains of these tables that suppress ARP and ND.
     #[must_use]
-    pub fn seeded(self, site: &Topology, numbering: &Numbering) -> Self {
-        Self { seeds: Seeds::of_site(site, |bridge| numbering.fid_of_bridge(bridge, None)), ..self }
+    pub fn suppressing(self, domains: &Domains) -> Self {
+        Self { suppress: domains.ageing.clone(), seeds: domains.seeds.clone(), ..self }
     }
 }
 

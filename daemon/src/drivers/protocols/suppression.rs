@@ -47,8 +47,7 @@ impl Suppression {
     /// To be called once a second.
     pub(super) fn tick(&mut self, now: Duration, facts: &Facts) {
         self.live.neighbors().set_time(now);
-        let actions =
-            self.cache.tick(now, |fid| facts.suppress.get(fid.index()).copied().flatten());
+        let actions = self.cache.tick(now, |fid| facts.suppress.get(&fid).copied());
         self.act(actions);
     }
 

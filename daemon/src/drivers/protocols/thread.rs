@@ -307,7 +307,7 @@ impl Thread {
         let has_work = !self.facts.table.links.is_empty()
             || !self.lags.is_empty()
             || !self.relay.is_empty()
-            || self.facts.suppress.iter().any(Option::is_some);
+            || !self.facts.suppress.is_empty();
         let longest = if has_work { NAP } else { NAP_IDLE };
         let due = self.due().map(|due| due.saturating_sub(self.clock.now()));
         due.map_or(longest, |due| due.clamp(NAP_BUSY, longest))

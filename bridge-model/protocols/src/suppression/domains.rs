@@ -1,0 +1,48 @@
+//! The learning domains of one host that have `neighborSuppression`, kept up to date by the changes of its tables.
+
+use std::collections::BTreeSet;
+use std::time::Duration;
+
+use bridge_model::compile::{FidTable, Numbering, Tables};
+use bridge_model::topology::{StaticKey, StaticMac, Topology};
+use bridge_model::types::{Fid, SharedMap, SharedVec};
+
+use super::Seeds;
+
+/// What a [`Cache`](super::Cache) needs to know of the site.
+#[derive(Debug, Default)]
+pub struct Domains {
+    /// The ageing time of each domain.
+    pub ageing: SharedMap<Fid, Duration>,
+    /// The addresses of their static MACs.
+    pub seeds: Seeds,
+    fids: SharedVec<FidTable>,
+    static_macs: SharedMap<StaticKey, StaticMac>,
+}
+
+impl Domains {
+    /// Those of a site and its tables.
+    pub fn of(site: &Topology, tables: &Tables, numbering: &Numbering) -> Self {
+        let mut domains = Self::default();
+        domains.follow(site, tables, numbering);
+        domains
+    }
+
+    /// Changes over to another site and its tables.
+    pub fn follow(&mut self, site: &Topology, tables: &Tables, numbering: &Numbering) {
+        let mut stale = BTreeSet::new();
+        for fid in tables.fids.changed(&self.fids).flat_map(u16::try_from).map(Fid) {
+            if let Some(table) = tables.fids.get(fid.index()).filter(|table| table.suppress) {
+                self.ageing.insert(fid, table.ageing);
+                stale.insert(fid);
+            } else if self.ageing.remove(&fid).is_some() {
+                stale.insert(fid);
+            }
+        }
+        for (key, ..) in self.static_macs.diff(&site.static_macs) {
+            stale.extend(numbering.fid_of_bridge(&key.bridge, None));
+        }
+        self.seeds.update(&stale, site, numbering);
+        (self.fids, self.static_macs) = (tables.fids.clone(), site.static_macs.clone());
+    }
+}
