@@ -51,7 +51,10 @@ fn plans_of(host: Host<'_>, gateway: &GatewayBridge) -> Vec<Plan> {
         });
         let peers: Vec<Peer> = peers.collect();
         if !peers.is_empty() {
-            let vids: VlanSet = peers.iter().flat_map(|peer| peer.shared.iter()).collect();
+            let mut vids = VlanSet::default();
+            for peer in &peers {
+                vids.add(&peer.shared);
+            }
             plans.push(Plan {
                 name: own.name.clone(),
                 gateway_bridge: gateway.name.clone(),

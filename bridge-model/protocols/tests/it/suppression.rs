@@ -4,11 +4,12 @@ use std::collections::BTreeMap;
 use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::time::Duration;
 
+use bridge_model::compile::{HostView, InterfaceView, Numbering, compile};
 use bridge_model::suppression::Handling;
 use bridge_model::types::{Fid, MacAddr, Tpid, VlanTag};
 use proptest::prelude::*;
 use proptest::sample::select;
-use protocols::suppression::{Action, Cache, Entry, Key, Owner, Seeds, State};
+use protocols::suppression::{Action, Cache, Domains, Entry, Key, Owner, Seeds, State};
 use wire::neighbor::{Arp, Discovery, icmpv6_checksum, multicast_mac, solicited_node};
 use wire::{ethernet, ip};
 
@@ -405,5 +406,41 @@ proptest! {
             let table: Vec<_> = host.table.iter().map(|(key, it)| (*key, it.mac)).collect();
             prop_assert_eq!(listed, table);
         }
+    }
+}
+
+#[test]
+fn s8_the_seeds_that_follow_changes_are_those_of_the_whole_site() {
+    let interface =
+        |name: &str| InterfaceView { name: name.parse().unwrap(), ..InterfaceView::VACANT };
+    let view = HostView::new("h".parse().unwrap(), vec![interface("i"), interface("j")]);
+    let (mut numbering, mut domains) = (Numbering::default(), Domains::default());
+    // Of bridge `web`: whether it suppresses, where its port is, and its address. Then the domains that suppress.
+    for (suppresses, host, last, count) in [
+        (true, "h", 1, 2),
+        (true, "h", 2, 2),
+        (false, "h", 2, 1),
+        (true, "h", 2, 2),
+        (true, "o", 2, 1),
+        (true, "h", 3, 2),
+    ] {
+        let text = format!(
+            "hosts: [{{name: h}}, {{name: o}}]
+bridges: [{{name: web, neighborSuppression: {suppresses}}}, {{name: db, neighborSuppression: true}}]
+accessPorts:
+- {{name: p, bridge: web, host: {host}, interface: i}}
+- {{name: q, bridge: db, host: h, interface: j}}
+staticMacs:
+- {{bridge: web, mac: '02:00:00:00:00:01', port: p, addresses: [10.0.0.{last}]}}
+- {{bridge: db, mac: '02:00:00:00:00:02', port: q, addresses: [10.0.0.9]}}"
+        );
+        let site = bridge_model::site::parse("test", &text).unwrap();
+        let tables = compile(&site, &view, &mut numbering).unwrap().tables;
+        domains.follow(&site, &tables, &numbering);
+        assert_eq!(
+            domains.seeds,
+            Seeds::of_site(&site, |bridge| numbering.fid_of_bridge(bridge, None))
+        );
+        assert_eq!(domains.ageing.len(), count);
     }
 }
