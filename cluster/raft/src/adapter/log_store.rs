@@ -1,11 +1,15 @@
 //! The store as openraft sees its log.
+//!
+//! openraft awaits each append before it takes the next command, so commands would never share a flush. A
+//! leader's own commands are therefore reported as stored at once, and the two ways by which an entry can have
+//! any effect wait for the disk instead: replication, through [`FlushedLog`], and the state machine.
 
 use std::fmt::Debug;
 use std::io;
 use std::ops::RangeBounds;
 
 use openraft::storage::{LogFlushed, RaftLogStorage};
-use openraft::{LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError};
+use openraft::{EntryPayload, LogState, OptionalSend, RaftLogReader, StorageError, StorageIOError};
 
 use crate::store::{Store, StoreError};
 use crate::types::TypeConfig;
@@ -21,6 +25,29 @@ impl LogStore {
     /// The log in a store.
     pub fn new(store: Store) -> Self {
         Self { store }
+    }
+
+    /// Whether this member makes the entry just now, as the leader, from a command.
+    fn is_own_command(&self, entry: &Entry) -> bool {
+        let maker = entry.log_id.leader_id;
+        matches!(entry.payload, EntryPayload::Normal(_))
+            && self.store.identity().is_some_and(|own| own.node.0 == maker.node_id)
+            && matches!(self.store.vote(), Ok(Some(vote)) if vote.leader_id == maker)
+    }
+}
+
+/// The log as replication reads it: an entry is returned once it is on disk.
+#[derive(Debug)]
+pub struct FlushedLog(Store);
+
+impl FlushedLog {
+    async fn flushed(
+        &self,
+        read: Result<Vec<Entry>, StoreError>,
+    ) -> Result<Vec<Entry>, StoreError> {
+        let entries = read?;
+        self.0.flushed(&entries).await?;
+        Ok(entries)
     }
 }
 
@@ -39,18 +66,27 @@ impl RaftLogReader<TypeConfig> for LogStore {
     ) -> Result<Vec<Entry>, StorageError<u64>> {
         self.store.entries(range).map_err(|why| reading(&why))
     }
+}
+
+impl RaftLogReader<TypeConfig> for FlushedLog {
+    async fn try_get_log_entries<RB: RangeBounds<u64> + Clone + Debug + OptionalSend>(
+        &mut self,
+        range: RB,
+    ) -> Result<Vec<Entry>, StorageError<u64>> {
+        self.flushed(self.0.entries(range)).await.map_err(|why| reading(&why))
+    }
 
     async fn limited_get_log_entries(
         &mut self,
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, StorageError<u64>> {
-        self.store.some_entries(start, end).map_err(|why| reading(&why))
+        self.flushed(self.0.some_entries(start, end)).await.map_err(|why| reading(&why))
     }
 }
 
 impl RaftLogStorage<TypeConfig> for LogStore {
-    type LogReader = Self;
+    type LogReader = FlushedLog;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
         let (last_purged_log_id, last_log_id) = self.store.ends().map_err(|why| reading(&why))?;
@@ -58,7 +94,7 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     }
 
     async fn get_log_reader(&mut self) -> Self::LogReader {
-        self.clone()
+        FlushedLog(self.store.clone())
     }
 
     async fn save_vote(&mut self, vote: &Vote) -> Result<(), StorageError<u64>> {
@@ -93,6 +129,12 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        if !entries.is_empty() && entries.iter().all(|entry| self.is_own_command(entry)) {
+            self.store.append_ahead(entries).map_err(|why| writing(&why))?;
+            callback.log_io_completed(Ok(()));
+            return Ok(());
+        }
         let done = |outcome: Result<(), StoreError>| {
             callback.log_io_completed(outcome.map_err(io::Error::other));
         };

@@ -162,6 +162,9 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         I: IntoIterator<Item = Entry> + OptionalSend,
         I::IntoIter: OptionalSend,
     {
+        let entries: Vec<Entry> = entries.into_iter().collect();
+        // The only voter of a cluster commits what it has appended, flushed or not.
+        self.store.flushed(&entries).await.map_err(|why| StorageIOError::write_logs(&why))?;
         let answers: Vec<_> = entries.into_iter().map(|entry| self.now.apply(entry)).collect();
         self.publish(answers.iter().any(|applied| applied.answer.is_some()));
         Ok(answers)

@@ -20,6 +20,7 @@ mod sealed;
 pub mod sim_disk;
 #[cfg(test)]
 mod tests;
+mod unflushed;
 mod writer;
 
 use std::fmt;
@@ -41,6 +42,7 @@ use disk::{Contents, Kept, Op};
 use fault::{Damage, Faults};
 use queue::Queue;
 use sealed::Sealed;
+use unflushed::Unflushed;
 use writer::Writer;
 
 /// Pages of the file that are kept in memory, in octets.
@@ -142,6 +144,7 @@ struct Inner {
     repairs: Vec<String>,
     memory: Mutex<Contents>,
     queue: Queue,
+    unflushed: Unflushed,
 }
 
 impl fmt::Debug for Store {
@@ -205,6 +208,7 @@ impl Store {
                 faults,
                 repairs,
                 memory: Mutex::new(contents),
+                unflushed: Unflushed::new(),
             }),
         })
     }
@@ -334,6 +338,19 @@ impl Store {
         })??;
         self.inner.queue.put(Op::Append(records), Some(Box::new(done)));
         Ok(())
+    }
+
+    /// Appends entries without anybody waiting for them. Whoever acts on one has to await [`Self::flushed`].
+    pub(crate) fn append_ahead(&self, entries: Vec<Entry>) -> Result<(), StoreError> {
+        let Some(first) = entries.first() else { return Ok(()) };
+        let done = self.inner.unflushed.begin(first.log_id.index);
+        self.append(entries, done.clone()).inspect_err(|why| done(Err(why.clone())))
+    }
+
+    /// Waits until none of these entries is ahead of the disk.
+    pub(crate) async fn flushed(&self, entries: &[Entry]) -> Result<(), StoreError> {
+        let Some(last) = entries.last() else { return Ok(()) };
+        self.inner.unflushed.wait(last.log_id.index).await
     }
 
     /// Takes entries away from `id` on. That this is lost does no harm: the entries that take their

@@ -43,6 +43,7 @@ struct Drive {
     run: u64,
     full: bool,
     fails_sync: bool,
+    holds_sync: bool,
     writes_left: Option<u64>,
     counts: Counts,
 }
@@ -111,6 +112,11 @@ impl SimDisk {
     /// Whether syncs fail. What was pending then is lost, as on systems that forget it.
     pub fn fail_syncs(&self, fails: bool) {
         self.drive.lock().fails_sync = fails;
+    }
+
+    /// Whether syncs hang. Only for a store that has a thread.
+    pub fn hold_syncs(&self, holds: bool) {
+        self.drive.lock().holds_sync = holds;
     }
 
     /// After so many more writes each one fails; `None`: never.
@@ -253,6 +259,9 @@ impl StorageBackend for SimBackend {
     }
 
     fn sync_data(&self) -> io::Result<()> {
+        while self.drive.lock().holds_sync {
+            std::thread::sleep(std::time::Duration::from_millis(1));
+        }
         self.with(|drive| {
             drive.counts.syncs += 1;
             let pending = std::mem::take(&mut drive.pending);

@@ -1,5 +1,6 @@
 //! A node among others.
 
+mod group_commit;
 mod net;
 mod versions;
 

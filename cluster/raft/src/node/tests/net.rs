@@ -121,7 +121,8 @@ impl Transport for End {
 pub(super) struct Lab {
     pub(super) net: Arc<Net>,
     pub(super) nodes: BTreeMap<u64, Node>,
-    disks: BTreeMap<u64, SimDisk>,
+    pub(super) disks: BTreeMap<u64, SimDisk>,
+    execution: Execution,
     pub(super) timing: Timing,
     begin: Instant,
     /// What the wall clocks are ahead, in milliseconds.
@@ -163,7 +164,12 @@ impl Lab {
     }
 
     pub(super) async fn with(timing: Timing) -> Self {
+        Self::on(Execution::Inline, timing).await
+    }
+
+    pub(super) async fn on(execution: Execution, timing: Timing) -> Self {
         let mut lab = Self {
+            execution,
             net: Arc::default(),
             nodes: BTreeMap::new(),
             disks: BTreeMap::new(),
@@ -187,8 +193,7 @@ impl Lab {
 
     pub(super) async fn begin(&mut self, id: u64, found: Option<Member>) {
         let disk = self.disks.entry(id).or_default();
-        let store =
-            Store::open_on(disk.attach(), Path::new("simulated"), Execution::Inline).unwrap();
+        let store = Store::open_on(disk.attach(), Path::new("simulated"), self.execution).unwrap();
         let (begin, ahead) = (self.begin, Arc::clone(&self.ahead));
         let options = NodeOptions {
             store,

@@ -1,0 +1,64 @@
+//! Commands that come together share a flush, and none has any effect before it.
+
+use std::time::Duration;
+
+use bridge_model::replicated::MemberRole;
+use tokio::task::JoinSet;
+
+use super::net::{Lab, author, new_bridge};
+use crate::node::Timing;
+use crate::store::Execution;
+
+const CLIENTS: u64 = 16;
+
+/// The only voter, which needs nobody to commit, with a learner. Its disk hangs, and it has taken a
+/// command of each client. Returns whether each is acknowledged.
+async fn stalled() -> (Lab, u64, JoinSet<bool>) {
+    let timing = Timing { patience: Duration::from_secs(60), ..Timing::default() };
+    let mut lab = Lab::on(Execution::Thread, timing).await;
+    let learner = lab.join(MemberRole::Host).await;
+    let before = lab.until_same().await;
+    lab.disks[&1].hold_syncs(true);
+    let mut clients = JoinSet::new();
+    for client in 0..CLIENTS {
+        let (node, action) = (lab.nodes[&1].clone(), new_bridge(&format!("b{client}")));
+        clients.spawn(async move { node.propose(action, author(), None).await.is_ok() });
+    }
+    let has_all = |lab: &Lab| (lab.nodes[&1].status().last_index >= before + CLIENTS).then_some(());
+    lab.until("the leader has taken all commands", has_all).await;
+    // Time for what must not happen.
+    tokio::time::sleep(timing.heartbeat * 4).await;
+    (lab, learner, clients)
+}
+
+fn bridges(lab: &Lab, id: u64) -> u64 {
+    lab.nodes[&id].state().topology.bridges.len() as u64
+}
+
+#[tokio::test]
+async fn commands_share_a_flush_and_are_neither_applied_nor_sent_before_it() {
+    let (lab, learner, clients) = stalled().await;
+    let last_index = |id| lab.nodes[&id].status().last_index;
+    let (applied, unsent) = (bridges(&lab, 1), last_index(1) - last_index(learner));
+    let syncs = lab.disks[&1].counts().syncs;
+
+    lab.disks[&1].hold_syncs(false);
+
+    assert_eq!((applied, unsent), (0, CLIENTS));
+    assert!(!clients.join_all().await.contains(&false));
+    assert!(lab.disks[&1].counts().syncs - syncs < CLIENTS);
+    lab.until("the learner has them", |lab| (bridges(lab, learner) == CLIENTS).then_some(())).await;
+    lab.stop().await;
+}
+
+#[tokio::test]
+async fn commands_whose_flush_fails_are_not_acknowledged_and_take_effect_nowhere() {
+    let (lab, learner, clients) = stalled().await;
+
+    lab.disks[&1].fail_syncs(true);
+    lab.disks[&1].hold_syncs(false);
+
+    assert!(!clients.join_all().await.contains(&true));
+    assert_eq!((bridges(&lab, 1), bridges(&lab, learner)), (0, 0));
+    lab.stop().await;
+}
