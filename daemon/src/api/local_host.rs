@@ -132,9 +132,12 @@ impl LocalHost for Local {
     }
 
     async fn site_file_note(&self, text: Option<&str>) -> Option<String> {
-        let (files, text) = (self.files.clone(), text.unwrap_or_default().to_owned());
-        let backup =
-            tokio::task::spawn_blocking(move || files.planned_backup(&text)).await.ok()??;
+        let (files, text) = (self.files.clone(), text.map(ToOwned::to_owned));
+        let plan = move || match text {
+            Some(text) => files.planned_backup(&text),
+            None => files.backup_for_export(),
+        };
+        let backup = tokio::task::spawn_blocking(plan).await.ok()??;
         let (path, backup) = (self.files.path().display(), backup.display());
         Some(format!(
             "this change rewrites {path}: the old file, with its comments, is kept as {backup}"

@@ -1,59 +1,73 @@
-//! Keeps the site file a copy of the running site, and never overwrites an edit that nobody has loaded.
+//! Decides when the site is copied to its file. A long site is copied rarely, and by another thread.
+
+mod copier;
 
 use std::sync::Arc;
+use std::thread::{self, JoinHandle};
 use std::time::Duration;
 
-use bridge_model::preflight::truncation;
-use bridge_model::site;
+use bridge_model::preflight::capacity::object_count;
 use bridge_model::topology::Topology;
 use bridge_model::types::Revision;
+use parking_lot::{Mutex, MutexGuard};
 use proto::failure::Failure;
-use proto::v1::ErrorReason;
 
-use crate::drivers::site_store::{Fingerprint, ReadError, SiteStore, Stamp, heading};
+use self::copier::Copier;
+use crate::drivers::site_store::{Fingerprint, SiteStore, Stamp};
 use crate::state::{FileState, Shared};
 
-/// After the copy of a long site, the next one waits this many times as long as that took.
-const COPY_PAUSE: u32 = 9;
-/// A site with more bridges, VLAN links, access ports and static MACs is long. A shorter one is copied with every
-/// revision, so that whoever reads or edits the file after a change finds that change in it.
-const LONG_SITE: usize = 500;
+/// A site with more objects is long. A shorter one is copied with every revision, so that whoever reads or edits
+/// the file after a change finds that change in it.
+const LONG_SITE: usize = 512;
+/// A site that has not changed for this long is at rest.
+const REST: Duration = Duration::from_millis(100);
+/// After the copy of a long site, the next one waits this many times as long as that took ...
+const PAUSE_AT_REST: u32 = 9;
+/// ... and this many while changes keep coming ...
+const PAUSE_IN_STREAM: u32 = 99;
+/// ... but no longer than this.
+const PAUSE_MAX: Duration = Duration::from_secs(60);
 
 /// A copy of the site that is to become the site file.
+#[derive(Clone)]
 struct DueCopy {
     site: Arc<Topology>,
     revision: Revision,
     /// As its author wrote it.
-    text: Option<String>,
+    text: Option<Arc<str>>,
+    since: Duration,
 }
 
 impl DueCopy {
-    fn is_long(&self) -> bool {
-        let site = &*self.site;
-        let attached = site.vlan_links.len() + site.access_ports.len() + site.static_macs.len();
-        site.bridges.len() + attached > LONG_SITE
+    fn make(&self, copier: &mut Copier) {
+        copier.copy(&self.site, self.revision, self.text.as_deref());
     }
 }
 
-/// A site file that no person has written.
-fn written(topology: &Topology, revision: Revision) -> String {
-    heading(revision) + &truncation::export(topology)
+/// The last copy of a long site.
+#[derive(Clone, Copy, Default)]
+struct LastCopy {
+    ended: Duration,
+    took: Duration,
+}
+
+impl LastCopy {
+    fn is_pause_over(self, changed: Duration, now: Duration) -> bool {
+        let times = if now >= changed + REST { PAUSE_AT_REST } else { PAUSE_IN_STREAM };
+        now >= self.ended + (self.took * times).min(PAUSE_MAX)
+    }
 }
 
 pub(super) struct SiteFile {
     shared: Arc<Shared>,
     store: SiteStore,
-    /// Of the file, when it last was a copy of what the cluster has agreed on.
-    fingerprint: Option<Fingerprint>,
-    /// Of the file, when it was last looked at.
-    stamp: Option<Stamp>,
-    /// An author's text that could not be written to the file.
-    uncopied: Option<String>,
+    copier: Arc<Mutex<Copier>>,
+    /// Has the copier while it runs.
+    writer: Option<JoinHandle<LastCopy>>,
+    last: LastCopy,
     due: Option<DueCopy>,
-    /// No long site is copied before this time.
-    copy_from: Duration,
-    /// What the file holds, if it was made or found to be a copy.
-    copied: Option<(Fingerprint, Arc<Topology>)>,
+    /// Of the file, when it was last found to hold no edit.
+    unedited: Option<Stamp>,
 }
 
 impl SiteFile {
@@ -62,15 +76,16 @@ impl SiteFile {
         store: SiteStore,
         fingerprint: Option<Fingerprint>,
     ) -> Self {
+        let copier =
+            Arc::new(Mutex::new(Copier::new(Arc::clone(&shared), store.clone(), fingerprint)));
         Self {
             shared,
-            stamp: store.stamp(),
             store,
-            fingerprint,
-            uncopied: None,
+            copier,
+            writer: None,
+            last: LastCopy::default(),
             due: None,
-            copy_from: Duration::ZERO,
-            copied: None,
+            unedited: None,
         }
     }
 
@@ -78,9 +93,9 @@ impl SiteFile {
         &self.store
     }
 
-    /// The file has been a copy of a revision, at the start or since.
-    pub(super) const fn was_copy(&self) -> bool {
-        self.fingerprint.is_some()
+    /// The file has been a copy of a revision, at the start or since, or is about to be.
+    pub(super) fn was_copy(&self) -> bool {
+        self.is_writing() || self.copier.lock().was_copy()
     }
 
     /// Makes `revision` the next copy, in place of one that is due: the Raft log has every revision, the file need not.
@@ -90,175 +105,120 @@ impl SiteFile {
         revision: Revision,
         text: Option<&str>,
     ) {
-        self.due =
-            Some(DueCopy { site: Arc::clone(site), revision, text: text.map(ToOwned::to_owned) });
+        // That text may be an edit of the file, which has to be known as loaded before it is replaced.
+        if let Some(due) = self.due.take_if(|due| due.text.is_some()) {
+            self.start_writer(due);
+        }
+        let (text, since) = (text.map(Arc::from), self.shared.now());
+        self.due = Some(DueCopy { site: Arc::clone(site), revision, text, since });
     }
 
     pub(super) fn is_long_copy_due(&self) -> bool {
-        self.due.as_ref().is_some_and(DueCopy::is_long)
+        self.due.as_ref().is_some_and(|due| object_count(&due.site) > LONG_SITE)
     }
 
-    /// Makes the copy that is due, unless it is long and the pause after the last one is not over.
+    /// Makes or begins the copy that is due, unless it is long and the pause after the last one is not over.
     pub(super) fn copy_if_due(&mut self) {
-        let begin = self.shared.now();
-        let is_long = self.is_long_copy_due();
-        if is_long && begin < self.copy_from {
+        if self.due.is_none() || self.is_long_copy_due() && self.is_writing() {
             return;
         }
-        self.copy_due();
-        if is_long {
-            let end = self.shared.now();
-            self.copy_from = end + end.saturating_sub(begin) * COPY_PAUSE;
+        if !self.is_long_copy_due() {
+            return self.copy_due();
+        }
+        self.join_writer();
+        let (last, now) = (self.last, self.shared.now());
+        if let Some(due) =
+            self.due.take_if(|due| due.text.is_some() || last.is_pause_over(due.since, now))
+        {
+            self.start_writer(due);
         }
     }
 
-    /// Makes the copy that is due, if one is.
+    /// Completes every copy that is under way or due.
     pub(super) fn copy_due(&mut self) {
-        if let Some(DueCopy { site, revision, text }) = self.due.take() {
-            self.copy(&site, revision, text.as_deref());
-        }
-    }
-
-    /// Makes the site file what `revision` is, so that a start without the cluster finds it. What
-    /// somebody has written there and not loaded is left alone, and shown as a condition.
-    fn copy(&mut self, site: &Arc<Topology>, revision: Revision, text: Option<&str>) {
-        let says_the_same = |disk: &str, found| match &self.copied {
-            Some((fingerprint, there)) if *fingerprint == found => there == site,
-            _ => {
-                Some(disk) == text
-                    || site::parse("site file", disk).is_ok_and(|there| there == **site)
-            }
-        };
-        let (same, is_ours) = match self.store.read() {
-            Ok(disk) => {
-                let found = Fingerprint::of(&disk);
-                (says_the_same(&disk, found).then_some(disk), Some(found) == self.fingerprint)
-            }
-            Err(ReadError::Missing { .. }) if **site == Topology::default() => return,
-            Err(ReadError::Missing { .. }) => (None, true),
-            // Whatever it is, we did not write it.
-            Err(_) => (None, false),
-        };
-        let result = if let Some(disk) = same {
-            self.store.note(revision, &disk)
-        } else if is_ours || (text.is_some() && self.is_refused()) {
-            let written = text.map_or_else(|| written(site, revision), ToOwned::to_owned);
-            self.store.write(revision, &written)
-        } else {
-            let mut observed = self.shared.observed.lock();
-            if observed.file == FileState::InForce {
-                observed.file = FileState::Edited;
-            }
-            return;
-        };
-        match result {
-            Ok(fingerprint) => {
-                self.note_in_force(fingerprint);
-                self.copied = Some((fingerprint, Arc::clone(site)));
-            }
-            Err(error) => {
-                self.uncopied = text.map(ToOwned::to_owned);
-                let why = error.to_string();
-                let before = self.shared.observed.lock().state_error.replace(why.clone());
-                if before.as_ref() != Some(&why) {
-                    tracing::error!(
-                        error = why,
-                        "cannot write the cluster's revision to the site file"
-                    );
-                }
-            }
+        self.join_writer();
+        if let Some(due) = self.due.take() {
+            due.make(&mut self.copier());
         }
     }
 
     /// Makes the copy that could not be made before, if there is one.
     pub(super) fn copy_again(&mut self) {
-        if self.shared.observed.lock().state_error.is_some() {
-            let text = self.uncopied.take();
-            self.copy_running(text.as_deref());
+        if !self.is_writing() {
+            self.copier().copy_again();
         }
-    }
-
-    /// Makes the site file what runs.
-    fn copy_running(&mut self, text: Option<&str>) {
-        let site = self.shared.site();
-        self.copy(&site.topology, site.revision, text);
     }
 
     /// Accepts a site file that says what runs, or replaces a refused one by `text`, which does.
     pub(super) fn adopt(&mut self, text: &str) {
-        let on_disk = self.store.read().ok().map(|disk| Fingerprint::of(&disk));
-        if on_disk.is_none() || on_disk != self.fingerprint || self.is_refused() {
-            self.copy_running(Some(text));
-        }
+        self.copier().adopt(text);
     }
 
     pub(super) fn is_refused(&self) -> bool {
         matches!(self.shared.observed.lock().file, FileState::Refused(_))
     }
 
-    /// Notices an edit of the site file. Reads it only when its time, length or inode has changed.
-    ///
-    /// A copy that is gone is written again, but not at once: some editors take the old file away
-    /// before they write the new one.
+    /// Notices an edit of the site file.
     pub(super) fn poll(&mut self) {
-        let stamp = self.store.stamp();
-        let has_site = *self.shared.site().topology != Topology::default();
-        if stamp == self.stamp {
-            if stamp.is_none() && has_site {
-                self.copy_running(None);
-            }
-            return;
+        if !self.is_writing() {
+            self.copier().poll();
         }
-        self.stamp = stamp;
-        let state = match self.store.read() {
-            Err(ReadError::Missing { .. }) if has_site => return,
-            Ok(text) if Some(Fingerprint::of(&text)) == self.fingerprint => FileState::InForce,
-            Ok(_) => FileState::Edited,
-            Err(ReadError::Missing { .. }) => FileState::Missing,
-            Err(error) => FileState::Refused(error.to_string()),
-        };
-        self.shared.observed.lock().file = state;
     }
 
     /// The site file was to be loaded and cannot be.
     pub(super) fn note_refused(&mut self, why: String) {
-        tracing::error!(why, "the site file is refused");
-        self.stamp = self.store.stamp();
-        self.shared.observed.lock().file = FileState::Refused(why);
+        self.copier().note_refused(why);
     }
 
     /// Refuses a change to `site` while the file holds an edit that nobody has loaded, unless the file says the same.
-    pub(super) fn protect_edit(&self, site: &Topology) -> Result<(), Failure> {
-        let on_disk = match self.store.read() {
-            Ok(text) => Some(text),
-            Err(ReadError::Missing { .. }) => return Ok(()),
-            Err(_) => None,
-        };
-        let is_loaded = on_disk.as_deref().map(Fingerprint::of) == self.fingerprint;
-        let says_the_same =
-            |disk: &str| site::parse("site file", disk).is_ok_and(|there| there == *site);
-        if is_loaded || on_disk.as_deref().is_some_and(says_the_same) {
+    ///
+    /// The file is read only if its stamp is new. An edit that keeps the stamp is found by the next copy, which
+    /// leaves it alone.
+    pub(super) fn protect_edit(&mut self, site: &Topology) -> Result<(), Failure> {
+        let Some(stamp) = self.store.stamp() else { return self.copier().protect_edit(site) };
+        let is_known = self.unedited == Some(stamp) || self.store.wrote(stamp);
+        if is_known && self.shared.observed.lock().file == FileState::InForce
+            || self.copier().is_loaded()
+        {
+            self.unedited = Some(stamp);
             return Ok(());
         }
-        let path = self.store.path().display();
-        let message = match &self.shared.observed.lock().file {
-            FileState::Refused(why) => format!(
-                "{path} was edited and cannot be loaded: correct and reload it, or delete it to have it written again from the cluster's store: {why}"
-            ),
-            _ => format!(
-                "{path} was edited and not loaded: load it first with `systemctl reload sluiced` (SIGHUP), so that the edit is not lost"
-            ),
-        };
-        Err(Failure::new(ErrorReason::SiteFileChanged, message))
+        // The revision that waits may be the one that loaded the edit.
+        self.copy_due();
+        self.copier().protect_edit(site)
     }
 
-    /// The site file is what runs.
-    fn note_in_force(&mut self, fingerprint: Fingerprint) {
-        self.fingerprint = Some(fingerprint);
-        self.stamp = self.store.stamp();
-        self.uncopied = None;
-        let mut observed = self.shared.observed.lock();
-        observed.file = FileState::InForce;
-        observed.state_error = None;
+    fn is_writing(&self) -> bool {
+        self.writer.as_ref().is_some_and(|writer| !writer.is_finished())
+    }
+
+    /// Waits for a copy that is under way.
+    fn copier(&mut self) -> MutexGuard<'_, Copier> {
+        self.join_writer();
+        self.copier.lock()
+    }
+
+    fn join_writer(&mut self) {
+        if let Some(Ok(last)) = self.writer.take().map(JoinHandle::join) {
+            self.last = last;
+        }
+    }
+
+    fn start_writer(&mut self, due: DueCopy) {
+        self.join_writer();
+        let (shared, copier) = (Arc::clone(&self.shared), Arc::clone(&self.copier));
+        let copy = move || {
+            let began = shared.now();
+            due.make(&mut copier.lock());
+            let ended = shared.now();
+            LastCopy { ended, took: ended.saturating_sub(began) }
+        };
+        match thread::Builder::new().name("sluice-copy".to_owned()).spawn(copy.clone()) {
+            Ok(writer) => self.writer = Some(writer),
+            Err(_) => self.last = copy(),
+        }
     }
 }
+
+#[cfg(test)]
+mod tests;

@@ -14,6 +14,18 @@ impl SiteStore {
         self.content_to_keep(replacement).map(|content| self.backup_path(&content))
     }
 
+    /// The same for an export. It reads the file only if that has changed.
+    pub fn backup_for_export(&self) -> Option<PathBuf> {
+        let stamp = self.stamp()?;
+        let known = self.known.lock().backup.clone();
+        if let Some((_, backup)) = known.filter(|(of, _)| *of == stamp) {
+            return backup;
+        }
+        let backup = self.planned_backup("");
+        self.known.lock().backup = Some((stamp, backup.clone()));
+        backup
+    }
+
     pub(super) fn back_up(&self, replacement: &str) -> Result<(), WriteError> {
         let Some(content) = self.content_to_keep(replacement) else { return Ok(()) };
         let path = self.backup_path(&content);
@@ -59,7 +71,7 @@ impl SiteStore {
     }
 }
 
-fn personal_comments(text: &str) -> impl Iterator<Item = &str> {
+pub(super) fn personal_comments(text: &str) -> impl Iterator<Item = &str> {
     let is_ours = |comment| truncation::is_marker_comment(comment) || comment.starts_with(HEADING);
     truncation::comments(text).filter(move |comment| !is_ours(comment))
 }

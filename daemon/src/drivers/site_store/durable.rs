@@ -18,11 +18,22 @@ pub(crate) fn replace(path: &Path, octets: &[u8]) -> Result<(), WriteError> {
 
 /// The same, with the permission bits of `model`.
 pub(super) fn replace_like(path: &Path, model: &Path, octets: &[u8]) -> Result<(), WriteError> {
+    replace_if(path, model, octets, |_| Ok(()))
+}
+
+/// The same, unless `confirm` fails. It gets the new file when nothing but the rename is left.
+pub(super) fn replace_if(
+    path: &Path,
+    model: &Path,
+    octets: &[u8],
+    confirm: impl FnOnce(&Path) -> io::Result<()>,
+) -> Result<(), WriteError> {
     let target = fs::canonicalize(path).unwrap_or_else(|_| path.to_owned());
     let error = |step| move |source| WriteError { path: path.to_owned(), step, source };
     let (directory, temporary) = beside(&target).map_err(error("name a temporary file"))?;
     let result = write_new(&temporary, model, octets)
         .map_err(error("write the temporary file"))
+        .and_then(|()| confirm(&temporary).map_err(error("replace it")))
         .and_then(|()| fs::rename(&temporary, &target).map_err(error("rename")));
     if result.is_err() {
         // It may not exist; and if it cannot be removed, the next write replaces it.

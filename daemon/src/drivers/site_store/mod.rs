@@ -17,10 +17,12 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::{Path, PathBuf};
+use std::sync::Arc;
 
 use bridge_model::preflight::capacity::DOCUMENT_BYTES;
 use bridge_model::text::{self, NotText};
 use bridge_model::types::Revision;
+use parking_lot::Mutex;
 
 /// Where the cluster's store is, in the state folder.
 pub const CLUSTER_FOLDER: &str = "cluster";
@@ -102,13 +104,35 @@ pub struct SiteStore {
     revision: PathBuf,
     leases: PathBuf,
     last_document: PathBuf,
+    known: Arc<Mutex<Known>>,
+}
+
+/// What spares a request the reading of the site file.
+#[derive(Debug, Default)]
+struct Known {
+    /// Of the file that was written last.
+    written: Option<Stamp>,
+    /// The backup that an export would cause in place of the file with this stamp.
+    backup: Option<(Stamp, Option<PathBuf>)>,
+}
+
+fn stamp_of(path: &Path) -> Option<Stamp> {
+    let data = fs::metadata(path).ok()?;
+    let time = i128::from(data.mtime()) * 1_000_000_000 + i128::from(data.mtime_nsec());
+    Some((time, data.len(), data.ino()))
 }
 
 impl SiteStore {
     /// The site file `site`, with its revision noted in the directory `state`.
     pub fn new(site: &Path, state: &Path) -> Self {
         let (revision, leases) = (state.join("revision"), state.join("leases"));
-        Self { site: site.to_owned(), revision, leases, last_document: state.join("last-document") }
+        Self {
+            site: site.to_owned(),
+            revision,
+            leases,
+            last_document: state.join("last-document"),
+            known: Arc::default(),
+        }
     }
 
     /// Whether this host forwarded by leases when it ran last. Then others may have taken over since, and it
@@ -137,9 +161,12 @@ impl SiteStore {
 
     /// The stamp of the site file; `None` if it cannot be looked at.
     pub fn stamp(&self) -> Option<Stamp> {
-        let data = fs::metadata(&self.site).ok()?;
-        let time = i128::from(data.mtime()) * 1_000_000_000 + i128::from(data.mtime_nsec());
-        Some((time, data.len(), data.ino()))
+        stamp_of(&self.site)
+    }
+
+    /// Whether this is the stamp of the file that was written last.
+    pub fn wrote(&self, stamp: Stamp) -> bool {
+        self.known.lock().written == Some(stamp)
     }
 
     /// The text of the site file.
@@ -184,24 +211,37 @@ impl SiteStore {
         let mut note = Note::new(revision, text);
         note.is_ours = self.note_of(note.fingerprint).is_some_and(|known| known.is_ours);
         self.write_notes(&[note])?;
+        *self.known.lock() = Known::default();
         self.remember(text);
         Ok(note.fingerprint)
     }
 
     /// Replaces the site file by `text` and makes that `revision`. What a person would lose by that is
-    /// backed up first.
+    /// backed up first. If the file changes meanwhile, it stays, and the error is `Interrupted`.
     pub fn write(&self, revision: Revision, text: &str) -> Result<Fingerprint, WriteError> {
         if text.len() > DOCUMENT_BYTES {
             let why = format!("{} bytes are more than the limit of {DOCUMENT_BYTES}", text.len());
             let source = io::Error::new(io::ErrorKind::FileTooLarge, why);
             return Err(WriteError { path: self.site.clone(), step: "check its size", source });
         }
+        let (stamp, noted) = (self.stamp(), self.noted());
         self.back_up(text)?;
         let note = Note { is_ours: true, ..Note::new(revision, text) };
         let before = self.read().ok().and_then(|text| self.note_of(Fingerprint::of(&text)));
         let notes: Vec<_> = std::iter::once(note).chain(before).collect();
         self.write_notes(&notes)?;
-        durable::replace(&self.site, text.as_bytes())?;
+        let is_plain = backup::personal_comments(text).next().is_none();
+        durable::replace_if(&self.site, &self.site, text.as_bytes(), |new| {
+            if self.stamp() != stamp {
+                // The edit began with the older revision.
+                self.write_notes(&noted).map_err(|error| error.source)?;
+                return Err(io::ErrorKind::Interrupted.into());
+            }
+            let written = stamp_of(new);
+            let backup = written.filter(|_| is_plain).map(|stamp| (stamp, None));
+            *self.known.lock() = Known { written, backup };
+            Ok(())
+        })?;
         self.remember(text);
         Ok(note.fingerprint)
     }
