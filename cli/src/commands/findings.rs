@@ -3,6 +3,7 @@
 use std::collections::HashMap;
 use std::fmt::Write as _;
 
+use bridge_model::catalog::condition::Reason;
 use bridge_model::text::Escaped;
 use proto::v1::Condition;
 use proto::v1::condition::Severity;
@@ -11,6 +12,21 @@ use crate::output::{Colour, Tone, indented, span};
 
 /// How many objects a line of consequences names.
 const NAMED: usize = 4;
+
+/// What a host says once for each peer that it cannot reach.
+const OF_PEERS: [Reason; 4] =
+    [Reason::TunnelDown, Reason::TunnelNoRoute, Reason::NeighborUnresolved, Reason::MemberSilent];
+
+/// For each of those reasons that many peers have without a known cause, its first condition.
+fn crowds(conditions: &[Condition]) -> HashMap<&str, usize> {
+    let crowd = |reason: Reason| {
+        let all = conditions.iter().enumerate();
+        let mut alike = all.filter(|(_, one)| one.cause.is_none() && one.reason == reason.word());
+        let (first, _) = alike.next()?;
+        (alike.count() >= NAMED).then_some((reason.word(), first))
+    };
+    OF_PEERS.into_iter().filter_map(crowd).collect()
+}
 
 /// A condition that no other explains, and those that it explains.
 #[derive(Debug)]
@@ -21,17 +37,19 @@ pub(super) struct Finding<'a> {
     pub(super) severity: Severity,
 }
 
-/// The findings in `conditions`, worst first as they are.
+/// The findings in `conditions`, worst first as they are. Many unreachable peers are one.
 pub(super) fn findings(conditions: &[Condition]) -> Vec<Finding<'_>> {
     let listed = conditions.iter().enumerate().rev();
     let listed: HashMap<_, _> = listed.map(|(at, one)| ((&one.reason, &one.object), at)).collect();
     let mut findings: Vec<Finding<'_>> = Vec::new();
+    let crowds = crowds(conditions);
     let mut places = HashMap::new();
     for (at, condition) in conditions.iter().enumerate() {
         // A status that is too long may have lost the cause.
         let cause = condition.cause.as_ref();
         let head = cause.and_then(|cause| listed.get(&(&cause.reason, &cause.object)).copied());
         let head = head.unwrap_or(at);
+        let head = crowds.get(&*conditions[head].reason).copied().unwrap_or(head);
         let place = *places.entry(head).or_insert_with(|| {
             let (cause, severity) = (&conditions[head], condition.severity());
             findings.push(Finding { cause, consequences: Vec::new(), severity });
@@ -145,6 +163,28 @@ mod tests {
             "also    h1, h2, h3, h4 and 2 more   [TUNNEL_DOWN]",
         ];
         assert_eq!(text(&all), expected);
+    }
+
+    #[test]
+    fn five_or_more_unreachable_peers_are_one_finding() {
+        let peers = |count: usize| -> Vec<_> {
+            let of = |reason, object: String, cause: &str| {
+                condition(Severity::Error, reason, &object, cause)
+            };
+            let tunnel =
+                |n| of("TUNNEL_DOWN", format!("h{n}"), &format!("NEIGHBOR_UNRESOLVED n{n}"));
+            let hop = |n| of("NEIGHBOR_UNRESOLVED", format!("n{n}"), "");
+            (0..count).map(tunnel).chain((0..count).map(hop)).collect()
+        };
+
+        assert_eq!([4, 5].map(|count| findings(&peers(count)).len()), [4, 1]);
+        let expected = [
+            "!! n0: about n0   [NEIGHBOR_UNRESOLVED]",
+            "effect  of NEIGHBOR_UNRESOLVED",
+            "also    h0, h1, h2, h3 and 995 more   [TUNNEL_DOWN]",
+            "also    n1, n2, n3, n4 and 994 more   [NEIGHBOR_UNRESOLVED]",
+        ];
+        assert_eq!(text(&peers(999)), expected);
     }
 
     #[test]
