@@ -5,7 +5,7 @@ use std::path::Path;
 
 use bridge_model::site;
 use bridge_model::text::{self, needs_escape};
-use bridge_model::topology::{Selector, Topology};
+use bridge_model::topology::{Filter, Kind, Selector, Topology};
 use loadgen::profile::Profile;
 use pmd_config::amount::Octets;
 use pmd_config::cpu_set::CpuSet;
@@ -18,10 +18,16 @@ use crate::Outcome;
 const ERRORS_BYTES_MAX: usize = 256 << 10;
 
 /// A site file is refused with bounded, harmless errors, or read; what was read is written and read again
-/// to the same. Each line is also tried as a label selector.
+/// to the same. Each line is also tried as a label selector and as a filter.
 pub fn site(input: &[u8]) -> Outcome {
     let Ok(text) = text::decode(input) else { return Outcome::Refused };
     for line in text.lines() {
+        for kind in [Kind::Bridge, Kind::AccessPort] {
+            match Filter::parse(kind, line) {
+                Ok(filter) => assert_eq!(Filter::parse(kind, &filter.to_string()), Ok(filter)),
+                Err(error) => assert_printable(&error),
+            }
+        }
         match line.parse::<Selector>() {
             Ok(selector) => assert_eq!(selector.to_string().parse(), Ok(selector)),
             Err(error) => assert_printable(&error),

@@ -16,6 +16,9 @@ pub(crate) struct Get {
     /// Only objects with these labels: env=prod, env!=prod, env, '!env', 'env in (a,b)'; commas mean "and"
     #[arg(short = 'l', long, value_name = "SELECTOR")]
     pub(crate) selector: Option<Selector>,
+    /// Only objects with these values of bridge, gatewayBridge, host, port, vni or zone: bridge=web,host=gw-a
+    #[arg(long, value_name = "KEY=VALUE,...")]
+    pub(crate) filter: Option<String>,
     /// After the listing, print each change until interrupted
     #[arg(short, long)]
     pub(crate) watch: bool,

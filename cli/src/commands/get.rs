@@ -7,7 +7,7 @@ use std::io::Write;
 
 use bridge_model::replicated::Object;
 use bridge_model::site;
-use bridge_model::topology::{Failover, ObjectRef, Selector, Topology};
+use bridge_model::topology::{Failover, Filter, ObjectRef, Selector, Topology};
 use proto::v1::condition::Severity;
 use proto::v1::resource::Spec;
 use proto::v1::{
@@ -26,6 +26,37 @@ use crate::failure::Failure;
 use crate::kind::{self, Kind};
 use crate::output::{Format, Output, Progress, Report, Table, exact_span, vid_ranges, word, yes};
 
+/// Which objects of a kind are asked for.
+#[derive(Debug, Default)]
+struct Wanted {
+    selector: Selector,
+    filter: Filter,
+}
+
+impl Wanted {
+    fn of(kind: Kind, given: &Get) -> Result<Self, Failure> {
+        let filter = given.filter.as_ref().map(|text| Filter::parse(kind, text)).transpose();
+        let filter = filter.map_err(|why| Failure::Usage(format!("--filter: {why}")))?;
+        Ok(Self {
+            selector: given.selector.clone().unwrap_or_default(),
+            filter: filter.unwrap_or_default(),
+        })
+    }
+
+    /// An object of a newer release, which cannot be read here, passes the filter.
+    fn matches(&self, resource: &Resource) -> bool {
+        let passes = || model(resource).ok().is_none_or(|object| self.filter.matches(&object));
+        self.selector.matches(&resource.labels) && (self.filter.is_empty() || passes())
+    }
+}
+
+/// The hosts in the status of each listed object.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Hosts {
+    All,
+    Behind,
+}
+
 /// Shows one object, or those of a kind.
 pub(super) async fn run<W: Write>(
     client: &Client,
@@ -36,6 +67,10 @@ pub(super) async fn run<W: Write>(
         Listed::Objects(target) => (target.kind, single(target, given.name.clone())?),
         Listed::Interfaces(_) if given.watch || given.export || given.selector.is_some() => {
             let why = "interfaces are no objects of the site: --selector, --watch and --export do not apply";
+            return Err(Failure::Usage(why.to_owned()));
+        }
+        Listed::Interfaces(_) if given.filter.is_some() => {
+            let why = "interfaces are no objects of the site: --filter does not apply";
             return Err(Failure::Usage(why.to_owned()));
         }
         Listed::Interfaces(name) => {
@@ -53,20 +88,25 @@ pub(super) async fn run<W: Write>(
     if name.is_some() && given.selector.is_some() {
         return Err(Failure::Usage("give a name or --selector, not both".to_owned()));
     }
-    let selector = given.selector.unwrap_or_default();
+    if name.is_some() && given.filter.is_some() {
+        return Err(Failure::Usage("give a name or --filter, not both".to_owned()));
+    }
+    let wanted = Wanted::of(kind, &given)?;
     if given.watch {
         // The API's own spelling, which differs for a MAC.
         let name = name.map(|name| kind::resource_name(kind, &name));
         let name = name
             .map(|name| proto::resource::object("name", &name).map_or(name, |it| it.to_string()));
-        return watch::run(client, kind, watch::Tracker::new(name, selector), out).await;
+        return watch::run(client, kind, watch::Tracker::new(name, wanted), out).await;
     }
+    let shows_hosts = matches!(out.format, Format::Json | Format::Yaml) && !given.export;
+    let hosts = if shows_hosts { Hosts::All } else { Hosts::Behind };
     let list = match &name {
         Some(name) => {
             let resources = vec![fetch(client, kind, name).await?];
             ListResourcesResponse { resources, ..Default::default() }
         }
-        None => select(client, kind, &selector).await?,
+        None => pages(client, kind, &wanted, hosts).await?,
     };
     if given.export {
         return export(list.resources.iter().map(model).collect::<Result<Vec<_>, _>>()?, out);
@@ -176,6 +216,16 @@ pub(super) async fn select(
     kind: Kind,
     selector: &Selector,
 ) -> Result<ListResourcesResponse, Failure> {
+    let wanted = Wanted { selector: selector.clone(), ..Wanted::default() };
+    pages(client, kind, &wanted, Hosts::Behind).await
+}
+
+async fn pages(
+    client: &Client,
+    kind: Kind,
+    wanted: &Wanted,
+    hosts: Hosts,
+) -> Result<ListResourcesResponse, Failure> {
     let task = format!("list {}", kind.collection());
     let progress = Progress::start(&task);
     let mut config = client.config();
@@ -185,11 +235,13 @@ pub(super) async fn select(
             kind: kind::resource_kind(kind).into(),
             page_size: 0,
             page_token: std::mem::take(&mut all.next_page_token),
-            label_selector: selector.to_string(),
+            label_selector: wanted.selector.to_string(),
+            filter: wanted.filter.to_string(),
+            brief_status: hosts == Hosts::Behind,
         };
         let page = client.call(&task, config.list_resources(request)).await?;
-        // Release 0.1.0 ignores the selector.
-        all.resources.extend(page.resources.into_iter().filter(|it| selector.matches(&it.labels)));
+        // Release 0.1.0 ignores the selector and the filter.
+        all.resources.extend(page.resources.into_iter().filter(|it| wanted.matches(it)));
         progress.say(&format!("{task}: {} so far", all.resources.len()));
         all.revision = page.revision;
         all.next_page_token = page.next_page_token;

@@ -32,7 +32,7 @@ pub(super) fn token_after(listing: &str, key: &str) -> String {
 /// # Errors
 /// The token belongs to another listing.
 pub fn page<T>(
-    entries: Vec<T>,
+    entries: impl IntoIterator<Item = T>,
     key: impl Fn(&T) -> String,
     listing: &str,
     (token, len): (&str, usize),
@@ -51,7 +51,7 @@ mod tests {
     use super::*;
 
     fn numbers(token: &str, len: usize) -> Result<(Vec<u32>, String), BadField> {
-        page((10..15).collect(), u32::to_string, "numbers", (token, len))
+        page(10..15, u32::to_string, "numbers", (token, len))
     }
 
     #[test]

@@ -273,6 +273,8 @@ async fn list(
         page_size: query.number("pageSize")?,
         page_token: query.text("pageToken"),
         label_selector: query.text("labelSelector"),
+        filter: query.text("filter"),
+        brief_status: query.flag("briefStatus")?,
     };
     query.end()?;
     message(&services.config.list_resources(asked(&parts, request)).await?)

@@ -4,6 +4,7 @@ mod admin;
 mod documents;
 mod limits;
 mod limits_page;
+mod listing;
 mod metadata;
 mod objects;
 mod openapi;

@@ -78,3 +78,14 @@ fn an_object_that_a_host_refuses_is_not_shown_as_programmed() {
 
     assert_eq!(programmed(&status), "not on gw-b");
 }
+
+#[test]
+fn a_filter_is_applied_here_too_for_a_daemon_that_ignores_it() {
+    let text = "accessPorts: [{name: p, bridge: web}, {name: q, bridge: db}]";
+    let site = site::parse_objects("test", text).unwrap();
+    let filter = Filter::parse(Kind::AccessPort, "bridge=db").unwrap();
+    let wanted = Wanted { filter, ..Wanted::default() };
+
+    let passes = site.all_objects().into_iter().map(|port| wanted.matches(&(&port).into()));
+    assert!(passes.eq([false, true]));
+}

@@ -3,13 +3,14 @@
 use std::collections::BTreeMap;
 use std::io::Write;
 
-use bridge_model::topology::{Kind, ObjectRef, Selector, Topology, TrunkPort, VlanLink, VlanSet};
+use bridge_model::replicated::Object;
+use bridge_model::topology::{Kind, ObjectRef, Topology, TrunkPort, VlanLink, VlanSet};
 use bridge_model::types::{Name, VlanId, Vni};
 use proto::v1::{ListPortsRequest, Port};
 use serde::Serialize;
 
 use super::super::vlan_range;
-use super::{Site, export, whole_site};
+use super::{Site, Wanted, export, whole_site};
 use crate::args::Get;
 use crate::client::Client;
 use crate::exit::Exit;
@@ -55,7 +56,7 @@ pub(super) async fn run<W: Write>(
     out: &mut Output<W>,
 ) -> Result<Exit, Failure> {
     let Site { topology: site, revision } = whole_site(client).await?;
-    let links = chosen(&site, list, &given.selector.clone().unwrap_or_default())?;
+    let links = chosen(&site, list, &Wanted::of(Kind::VlanLink, given)?)?;
     if given.export {
         let names = links.iter().flat_map(|link| [bridge_of(link), reference(link)]);
         return export(names.filter_map(|name| site.object(&name)), out);
@@ -88,7 +89,7 @@ fn bridge_of(link: &VlanLink) -> ObjectRef {
 fn chosen<'a>(
     site: &'a Topology,
     list: Option<&str>,
-    selector: &Selector,
+    wanted: &Wanted,
 ) -> Result<Vec<&'a VlanLink>, Failure> {
     let (gateway, vids) = match list.map(|list| (list, list.split_once('/'))) {
         None => (None, None),
@@ -108,7 +109,8 @@ fn chosen<'a>(
         let message = format!("VLAN {vids} has no link to a bridge\n  see `sluice get vlans`");
         return Err(Failure::NotFound { message });
     }
-    links.retain(|link| selector.selects(site, &reference(link)));
+    links.retain(|link| wanted.selector.selects(site, &reference(link)));
+    links.retain(|link| wanted.filter.matches(&Object::VlanLink(VlanLink::clone(link))));
     Ok(links)
 }
 

@@ -6,13 +6,12 @@ use std::io::Write;
 use std::time::Duration;
 
 use bridge_model::text::Escaped;
-use bridge_model::topology::Selector;
 use proto::v1::{ErrorReason, Resource, WatchEvent, WatchRequest};
 use serde::Serialize;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
-use super::{cells_of, headings, metadata_cells, short};
+use super::{Wanted, cells_of, headings, metadata_cells, short};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
@@ -39,15 +38,15 @@ struct Change {
 pub(super) struct Tracker {
     /// Only the object of this resource name.
     name: Option<String>,
-    selector: Selector,
+    wanted: Wanted,
     known: BTreeMap<String, Resource>,
     /// A listing that is not complete yet.
     listed: BTreeMap<String, Resource>,
 }
 
 impl Tracker {
-    pub(super) fn new(name: Option<String>, selector: Selector) -> Self {
-        Self { name, selector, ..Self::default() }
+    pub(super) fn new(name: Option<String>, wanted: Wanted) -> Self {
+        Self { name, wanted, ..Self::default() }
     }
 
     /// `None` within a listing, which is compared with what is known only once it is complete.
@@ -59,7 +58,7 @@ impl Tracker {
         let name = resource.name.clone();
         let is_wanted = !removed
             && self.name.as_ref().is_none_or(|wanted| *wanted == name)
-            && self.selector.matches(&resource.labels);
+            && self.wanted.matches(&resource);
         let now = is_wanted.then_some(resource);
         if resync {
             self.listed.extend(now.map(|resource| (name, resource)));
@@ -248,7 +247,10 @@ mod tests {
 
     #[test]
     fn an_object_comes_and_goes_with_its_label() {
-        let mut tracker = Tracker::new(None, "env!=test".parse().unwrap());
+        let mut tracker = Tracker::new(
+            None,
+            Wanted { selector: "env!=test".parse().unwrap(), ..Wanted::default() },
+        );
         assert_eq!(told(&mut tracker, listing(&[("a", "prod"), ("b", "test")])), "ADDED a");
 
         let removed = |name| WatchEvent { removed: true, ..event(name, "") };

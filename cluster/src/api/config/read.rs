@@ -5,7 +5,7 @@ use std::ops::Bound;
 use std::sync::Arc;
 
 use bridge_model::replicated::{Etag, Forgotten, MemberRole, Record, Replicated, Stamp};
-use bridge_model::topology::ObjectRef;
+use bridge_model::topology::{Filter, ObjectRef};
 use bridge_model::types::{Name, Revision};
 use prost::Message as _;
 use proto::failure::Failure;
@@ -21,6 +21,10 @@ use super::watch::compacted;
 const REVISIONS_DEFAULT: usize = 50;
 /// The most revisions on one page.
 const REVISIONS_LIMIT: usize = 1000;
+/// The most hosts in a brief status.
+const BRIEF_HOSTS: usize = 3;
+/// Each page sorts all that the index has for its filter. For more pages than this, a walk over the kind is cheaper.
+const INDEXED_PAGES: usize = 8;
 
 /// A host as far as the one that answers knows it.
 struct Progress {
@@ -37,6 +41,7 @@ pub(super) struct Statuses<'a> {
     applied: Revision,
     conditions: HashMap<String, Vec<v1::Condition>>,
     hosts: Vec<Progress>,
+    is_brief: bool,
 }
 
 impl<'a> Statuses<'a> {
@@ -51,13 +56,41 @@ impl<'a> Statuses<'a> {
             conditions.entry(condition.object.clone()).or_default().push(condition);
         }
         let applied = host.applied();
-        Self { state, host, applied, conditions, hosts: progress(state, backend, applied) }
+        Self {
+            state,
+            host,
+            applied,
+            conditions,
+            hosts: progress(state, backend, applied),
+            is_brief: false,
+        }
+    }
+
+    /// Names only a few hosts that do not run an object.
+    pub(super) fn brief(mut self) -> Self {
+        // Whatever the object, those that are furthest behind lack it if any host does.
+        self.hosts.sort_by_key(|host| host.applied);
+        let (refusing, others): (Vec<_>, Vec<_>) =
+            self.hosts.into_iter().partition(|host| !host.refusal.is_empty());
+        let hosts =
+            [refusing, others].into_iter().flat_map(|all| all.into_iter().take(BRIEF_HOSTS));
+        Self { hosts: hosts.collect(), is_brief: true, ..self }
+    }
+
+    fn rows(&self, changed: Revision) -> Vec<v1::HostProgress> {
+        if !self.is_brief {
+            return self.hosts.iter().map(|host| host.of(changed)).collect();
+        }
+        let behind = self.hosts.iter().filter(|host| host.applied < changed).take(BRIEF_HOSTS);
+        let mut rows: Vec<_> = behind.map(|host| host.of(changed)).collect();
+        rows.sort_by(|a, b| a.host.cmp(&b.host));
+        rows
     }
 
     /// Puts the status and the etag into a resource.
     pub(super) fn complete(&self, resource: &mut v1::Resource, stamp: Option<Stamp>) {
         let changed = stamp.map(|stamp| stamp.changed).unwrap_or_default();
-        let hosts: Vec<_> = self.hosts.iter().map(|host| host.of(changed)).collect();
+        let hosts = self.rows(changed);
         resource.etag =
             stamp.map(|stamp| resource::etag_text(Etag(stamp.changed))).unwrap_or_default();
         resource.status = Some(v1::ResourceStatus {
@@ -150,7 +183,18 @@ pub(super) fn listed(
     let last_name = key_before(kind.collection(), &request.page_token)?;
     let last = last_name.map(|name| resource::object("page_token", name)).transpose()?;
     let last = last.unwrap_or_else(|| ObjectRef::new(kind, ""));
-    let is_wanted = |name: &&ObjectRef| selector.selects(&state.topology, name);
+    let filter = match request.filter.as_str() {
+        "" => Filter::default(),
+        text => Filter::parse(kind, text).map_err(|why| bad("filter", &why))?,
+    };
+    let site = &state.topology;
+    let passes = |name: &ObjectRef| site.object(name).is_some_and(|object| filter.matches(&object));
+    let is_wanted =
+        |name: &&ObjectRef| selector.selects(site, name) && (filter.is_empty() || passes(name));
+    if let Some(names) = filter.candidates(site, kind, count * INDEXED_PAGES) {
+        let left = names.iter().filter(|name| **name > last);
+        return Ok(left.filter(is_wanted).take(count).cloned().collect());
+    }
     let names = state.stamps.range((Bound::Excluded(last), Bound::Unbounded)).map(|(name, _)| name);
     Ok(names.take_while(|name| name.kind == kind).filter(is_wanted).take(count).cloned().collect())
 }
@@ -192,9 +236,9 @@ pub(super) fn revisions(
     };
     let concerns = |record: &&Arc<Record>| {
         let Some(object) = &object else { return true };
-        record.objects.iter().any(|change| change.object == *object)
+        record.objects.binary_search_by(|change| change.object.cmp(object)).is_ok()
     };
-    let records: Vec<_> = state.history.records().rev().filter(concerns).collect();
+    let records = state.history.records().rev().filter(concerns);
     // Keys ascend, revisions descend.
     let key = |record: &&Arc<Record>| format!("{:020}", u64::MAX - record.revision.0);
     let listing = format!("revisions of {}", request.object);

@@ -158,6 +158,7 @@ impl GatewayConfig for ConfigService {
         // One more tells whether another page follows.
         let names = read::listed(&state, &request, len + 1)?;
         let statuses = read::Statuses::new(&state, self.backend(), self.host(), &names);
+        let statuses = if request.brief_status { statuses.brief() } else { statuses };
         Ok(Response::new(statuses.page(&names, len, room)))
     }
 
