@@ -136,6 +136,7 @@ impl Engine {
         let opener = opener(node_path, node, first_added, &lock)?;
         let facts = HostFacts {
             name: site_name(&opener.runtime.plan.name),
+            ovsdb: opener.node.ovsdb.clone(),
             node_file: node_path.display().to_string(),
             site_file: opener.node.site.display().to_string(),
             notes: limits(&opener.runtime.plan),

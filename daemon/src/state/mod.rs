@@ -218,6 +218,8 @@ impl Learning {
 pub struct HostFacts {
     /// The name of this host in the site.
     pub name: Name,
+    /// The database of a zone with `controlPlane: ovsdb`.
+    pub ovsdb: pmd_config::node::OvsdbRemote,
     /// The node file.
     pub node_file: String,
     /// The site file.

@@ -62,6 +62,7 @@ pub(crate) fn shared(text: &str, interfaces: &[&str]) -> Shared {
     worker.runs(Epoch(1), Revision(1));
     let host = HostFacts {
         name,
+        ovsdb: pmd_config::node::OvsdbRemote::default(),
         node_file: "sluice.toml".to_owned(),
         site_file: "site.yaml".to_owned(),
         notes: Vec::new(),

@@ -10,6 +10,7 @@ mod definition;
 mod error;
 mod interface;
 mod nic;
+mod ovsdb;
 mod reader;
 mod reload;
 mod syntax;
@@ -34,6 +35,7 @@ pub use self::allow::{Allow, NotAllowed, Requester};
 pub use self::definition::Definition;
 pub use self::error::{NodeError, NodeErrors};
 pub use self::interface::{Interface, Kind, Mac, PciAddress, PciSelector, Role};
+pub use self::ovsdb::OvsdbRemote;
 pub use self::reload::{Accident, NodeText};
 pub use self::vhost::vm_slots;
 pub use rte_rs::SocketAccess;
@@ -73,6 +75,8 @@ pub struct NodeFile {
     pub api: Option<SocketAddr>,
     /// Where Prometheus scrapes this host; `None`: nowhere.
     pub metrics: Option<SocketAddr>,
+    /// The database of a tunnel zone with `controlPlane: ovsdb`.
+    pub ovsdb: OvsdbRemote,
     /// What an interface may name that comes through the API.
     pub allow: Allow,
     /// The interfaces in the order of the text.
@@ -227,6 +231,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
         listen
     });
     let metrics = read_metrics(top, cluster.as_ref(), api);
+    let ovsdb = ovsdb::read(top).unwrap_or_default();
     let allow = allow::read(top);
     let interfaces = read_interfaces(top, &mut claims);
     top.refuse_the_rest();
@@ -244,6 +249,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
         cluster,
         api,
         metrics,
+        ovsdb,
         allow,
         interfaces,
     }

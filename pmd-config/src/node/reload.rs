@@ -90,6 +90,7 @@ impl NodeFile {
             cluster,
             api,
             metrics,
+            ovsdb,
             allow: _,
             interfaces: _,
         } = self;
@@ -106,6 +107,7 @@ impl NodeFile {
             ("cluster", *cluster == started.cluster),
             ("api", *api == started.api),
             ("metrics", *metrics == started.metrics),
+            ("ovsdb", *ovsdb == started.ovsdb),
         ];
         keys.into_iter().filter(|(_, is_same)| !is_same).map(|(key, _)| key).collect()
     }

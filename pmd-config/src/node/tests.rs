@@ -53,6 +53,7 @@ fn an_empty_file_means_the_defaults() {
         cluster: None,
         api: None,
         metrics: None,
+        ovsdb: OvsdbRemote::Unix("/run/vtep/db.sock".into()),
         allow: Allow::default(),
         interfaces: Vec::new(),
     };
@@ -95,6 +96,21 @@ fn an_address_that_nobody_can_connect_to_is_refused_with_the_place() {
         "[cluster]\nlisten = \"[::]:7400\"\nadvertise = \"gw-a\"\n",
         &[&format!("3:13 cluster.advertise: \"gw-a\" is not host:port; {advertise}")],
     );
+}
+
+#[test]
+fn the_database_is_at_a_unix_or_tcp_socket() {
+    let file = |remote| format!("ovsdb.remote = '{remote}'");
+    assert_eq!(good(&file("unix:/a")).ovsdb, OvsdbRemote::Unix("/a".into()));
+    assert_eq!(good(&file("tcp:[::1]:1")).ovsdb, OvsdbRemote::Tcp("[::1]:1".parse().unwrap()));
+    for (remote, fault) in [
+        ("unix:a", "has no absolute path"),
+        ("tcp:10.0.0.1:0", "has no IP address and port"),
+        ("ssl:10.0.0.1:6640", "is neither unix: nor tcp:"),
+    ] {
+        let help = r#"write a socket such as "unix:/run/vtep/db.sock" or "tcp:10.0.0.1:6640""#;
+        refused(&file(remote), &[&format!("1:16 ovsdb.remote: \"{remote}\" {fault}; {help}")]);
+    }
 }
 
 #[test]
@@ -293,7 +309,7 @@ fn an_unknown_key_is_refused_with_the_nearest_known_one() {
     refused(
         "eal_flags = \"-l 1\"",
         &[
-            "1:1 unknown key \"eal_flags\"; known here: allow, api, cluster, control, cores, idle_sleep, interfaces, memory, metrics, name, site, state, stations",
+            "1:1 unknown key \"eal_flags\"; known here: allow, api, cluster, control, cores, idle_sleep, interfaces, memory, metrics, name, ovsdb, site, state, stations",
         ],
     );
     refused(

@@ -55,6 +55,8 @@ OPERATE = {
 }
 # The same for `./scripts/soak fabric`.
 FABRIC = {
+    **dict.fromkeys(("ovn_guide", "ovn_lease", "ovn_mlag", "ovn_scale"),
+                    ("ovn-central", "ovn-host", "ovn-controller-vtep", "openvswitch-vtep", "python3-yaml", "systemd")),
 }
 # What `./scripts/bench cluster` runs.
 BENCH = ("redundancy_changes",)

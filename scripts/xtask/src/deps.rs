@@ -38,6 +38,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("fabric", &["bridge-model"]),
+    ("fabric-ovsdb", &["bridge-model", "fabric"]),
     ("fwd", &["bridge-model", "wire"]),
     ("dpdk-sys", &[]),
     // Finishes the checksums that senders leave to their NICs.
@@ -59,6 +60,8 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-mac-sync",
             "cluster-raft",
             "cluster-security",
+            "fabric",
+            "fabric-ovsdb",
             "failover",
             "fwd",
             "loadgen",
@@ -73,9 +76,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// What the composition root may see.
-const EVERYTHING: [&str; 13] = [
+const EVERYTHING: [&str; 14] = [
     "bridge-model",
     "fabric",
+    "fabric-ovsdb",
     "failover",
     "protocols",
     "wire",

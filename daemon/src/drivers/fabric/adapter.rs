@@ -7,6 +7,7 @@ use std::time::Duration;
 
 use bridge_model::topology::ControlPlane;
 use fabric::Session;
+use pmd_config::node::OvsdbRemote;
 use tokio::sync::oneshot;
 
 use crate::state::Shared;
@@ -17,14 +18,20 @@ const RESTART: Duration = Duration::from_secs(1);
 /// Runs one session.
 async fn run(
     source: ControlPlane,
-    _session: Session,
-    _shared: &Shared,
+    session: Session,
+    shared: &Shared,
 ) -> Result<Infallible, String> {
     match source {
         ControlPlane::Evpn => Err("this build has no EVPN adapter".to_owned()),
         // These two have no adapter.
         ControlPlane::None | ControlPlane::Api => std::future::pending().await,
-        ControlPlane::Ovsdb => Err("this build has no OVSDB adapter".to_owned()),
+        ControlPlane::Ovsdb => {
+            let remote = match &shared.host.ovsdb {
+                OvsdbRemote::Unix(path) => fabric_ovsdb::Remote::Unix(path.clone()),
+                OvsdbRemote::Tcp(address) => fabric_ovsdb::Remote::Tcp(*address),
+            };
+            Ok(fabric_ovsdb::run(session, remote).await)
+        }
     }
 }
 

@@ -1,0 +1,262 @@
+//! The state machine: bytes, sites and ticks in, bytes and updates out.
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bridge_model::text::Quoted;
+use fabric::{Health, Site, Update};
+
+use crate::framing::Framer;
+use crate::message::{self, Message, Tables};
+use crate::networks::Networks;
+use crate::replica::Replica;
+use crate::{Error, bindings};
+
+/// The silence after which the server is asked for an echo.
+pub(crate) const PROBE_SECONDS: u32 = 5;
+/// The silence after which it is given up. It has one thread, which a large transaction holds for seconds.
+pub(crate) const DEAD_SECONDS: u32 = 30;
+/// The schema has no column for another one.
+const VXLAN_PORT: u16 = 4789;
+
+/// What a [`Client`] wants done.
+#[derive(Debug, Default)]
+pub struct Output {
+    /// For the server.
+    pub bytes: Vec<u8>,
+    /// For the host, in this order.
+    pub updates: Vec<Update>,
+}
+
+/// One gateway's client of one database, over any number of connections.
+#[derive(Debug)]
+pub struct Client {
+    database: String,
+    site: Site,
+    connection: Connection,
+    networks: Networks,
+    health: Option<Health>,
+    is_synced: bool,
+    /// What was wrong at the last tick. Most of it is a step of an ordinary change, and over by the next.
+    suspected: BTreeSet<&'static str>,
+    problems: BTreeMap<&'static str, String>,
+    output: Output,
+}
+
+#[derive(Debug, Default)]
+struct Connection {
+    framer: Framer,
+    /// `None` until the snapshot is here.
+    replica: Option<Replica>,
+    silent_seconds: u32,
+    is_writing: bool,
+    needs_plan: bool,
+    /// Why the last transaction failed.
+    failure: Option<String>,
+}
+
+impl Client {
+    /// `database` is its address, for messages.
+    pub fn new(database: String, site: Site) -> Self {
+        Self {
+            database,
+            site,
+            connection: Connection::default(),
+            networks: Networks::default(),
+            health: None,
+            is_synced: false,
+            suspected: BTreeSet::new(),
+            problems: BTreeMap::new(),
+            output: Output::default(),
+        }
+    }
+
+    /// Everything since the last call.
+    pub fn take_output(&mut self) -> Output {
+        std::mem::take(&mut self.output)
+    }
+
+    /// A connection is open.
+    pub fn connected(&mut self) {
+        self.send(&message::monitor());
+    }
+
+    /// The connection has ended or could not be opened. Every error of this type's methods must lead here.
+    /// VNIs, peers and MACs stay in force.
+    pub fn disconnected(&mut self, error: &Error) {
+        self.connection = Connection::default();
+        self.output.bytes.clear();
+        self.networks.hold();
+        let text = format!("the database at {} {error}", self.database);
+        self.set_health(match self.health {
+            Some(Health::Up | Health::Stale(_)) => Health::Stale(text),
+            Some(Health::Down(_)) | None => Health::Down(text),
+        });
+    }
+
+    /// The site has changed.
+    pub fn set_site(&mut self, site: Site) {
+        self.site = site;
+        self.assign();
+        self.write();
+    }
+
+    /// The server has sent these bytes.
+    pub fn receive(&mut self, mut bytes: &[u8]) -> Result<(), Error> {
+        self.connection.silent_seconds = 0;
+        while let Some(message) = self.connection.framer.next_message(&mut bytes)? {
+            match Message::parse(&message)? {
+                Message::Snapshot(tables) => self.load(tables)?,
+                Message::Update(tables) => self.update(tables)?,
+                Message::Transacted { failure } => {
+                    // The server sends a transaction's updates before its reply (ovsdb-server(7), 4.1.5).
+                    self.connection.is_writing = false;
+                    self.connection.failure = failure;
+                }
+                Message::Echo { reply } => self.send(&reply),
+                Message::Other => {}
+            }
+        }
+        self.write();
+        Ok(())
+    }
+
+    /// A second has passed on an open connection.
+    pub fn tick(&mut self) -> Result<(), Error> {
+        self.connection.silent_seconds += 1;
+        match self.connection.silent_seconds {
+            PROBE_SECONDS => self.send(&message::echo()),
+            DEAD_SECONDS.. => return Err(Error::Silent),
+            _ => {}
+        }
+        self.connection.needs_plan |= self.connection.failure.is_some();
+        self.write();
+        self.report_problems();
+        Ok(())
+    }
+
+    fn load(&mut self, tables: Tables) -> Result<(), Error> {
+        self.connection.replica.insert(Replica::default()).apply(tables)?;
+        self.networks.hold();
+        self.assign();
+        if !std::mem::replace(&mut self.is_synced, true) {
+            self.output.updates.push(Update::Synced);
+        }
+        Ok(())
+    }
+
+    fn update(&mut self, tables: Tables) -> Result<(), Error> {
+        let Some(replica) = &mut self.connection.replica else {
+            return Err(Error::Malformed("an update before the snapshot".to_owned()));
+        };
+        let changes = replica.apply(tables)?;
+        if changes.has_switches {
+            self.assign();
+        }
+        if let Some(replica) = &self.connection.replica {
+            self.networks.follow(changes, replica, &mut self.output.updates);
+        }
+        Ok(())
+    }
+
+    fn assign(&mut self) {
+        let updates = &mut self.output.updates;
+        let Some(replica) = &self.connection.replica else {
+            // The site alone can still take a VNI from a bridge.
+            return self.networks.assign(&self.site, &Replica::default(), updates);
+        };
+        self.networks.assign(&self.site, replica, updates);
+        self.connection.needs_plan = true;
+        // A controller that exits deletes the chassis, and the hypervisors then refuse this gateway.
+        let unserved = self.networks.faults().first().filter(|_| !self.networks.follows_any());
+        let fault = unsupported(&self.site).or(unserved.cloned());
+        self.set_health(fault.map_or(Health::Up, Health::Down));
+    }
+
+    fn write(&mut self) {
+        let connection = &mut self.connection;
+        if let Some(replica) = &connection.replica
+            && !connection.is_writing
+            && std::mem::take(&mut connection.needs_plan)
+            && unsupported(&self.site).is_none()
+        {
+            let operations = bindings::plan(&self.site, replica);
+            if operations.is_empty() {
+                connection.failure = None;
+            } else {
+                connection.is_writing = true;
+                self.send(&message::transact(operations));
+            }
+        }
+    }
+
+    fn report_problems(&mut self) {
+        let Some(replica) = &self.connection.replica else { return };
+        let faults = if self.networks.follows_any() { self.networks.faults() } else { &[] };
+        let refused = self.connection.failure.as_ref().map(|failure| {
+            format!("the database refuses a change: {}; see its log", Quoted(failure))
+        });
+        let invalid = replica.invalid.values().map(|fault| {
+            format!("a row is ignored, as {fault}; find it with `vtep-ctl list-remote-macs`")
+        });
+        let duplicates = replica.duplicates.iter().map(|(switch, mac)| {
+            let name = Quoted(replica.logical_switches.get(switch).map_or("", |row| &row.name));
+            format!("{name} has {mac} behind several VTEPs; remove all its rows but one")
+        });
+        for (subject, message) in [
+            ("Logical_Switch", summary(faults.iter().cloned())),
+            ("Physical_Switch", refused),
+            ("invalid rows", summary(invalid)),
+            ("duplicate MACs", summary(duplicates)),
+        ] {
+            self.set_problem(subject, message);
+        }
+    }
+
+    fn set_problem(&mut self, subject: &'static str, message: Option<String>) {
+        let before = match &message {
+            Some(_) if self.suspected.insert(subject) => return,
+            Some(message) => self.problems.insert(subject, message.clone()),
+            None => {
+                self.suspected.remove(subject);
+                self.problems.remove(subject)
+            }
+        };
+        if before != message {
+            self.output.updates.push(Update::Problem { subject: subject.to_owned(), message });
+        }
+    }
+
+    fn set_health(&mut self, health: Health) {
+        if self.health.as_ref() != Some(&health) {
+            self.health = Some(health.clone());
+            self.output.updates.push(Update::Health(health));
+        }
+    }
+
+    fn send(&mut self, message: &impl ToString) {
+        self.output.bytes.extend_from_slice(message.to_string().as_bytes());
+    }
+}
+
+/// Why OVN cannot use this host as the site describes it.
+fn unsupported(site: &Site) -> Option<String> {
+    let Site { host, zone, udp_port, .. } = site;
+    if site.vtep != site.own_vtep {
+        Some(format!("OVN needs an address for each gateway; remove `anycastVtep` of hosts/{host}"))
+    } else if site.vtep.is_ipv6() {
+        Some(format!("hardware_vtep has only IPv4 tunnels; give hosts/{host} an IPv4 `vtep`"))
+    } else if *udp_port != VXLAN_PORT {
+        Some(format!("tunnelZones/{zone} has UDP port {udp_port}; OVN needs {VXLAN_PORT}"))
+    } else {
+        None
+    }
+}
+
+/// The first fault, and how many follow.
+fn summary(mut faults: impl ExactSizeIterator<Item = String>) -> Option<String> {
+    let first = faults.next()?;
+    Some(match faults.len() {
+        0 => first,
+        more => format!("{first} (and {more} more)"),
+    })
+}

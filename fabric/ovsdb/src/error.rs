@@ -1,0 +1,41 @@
+//! Why a connection ends.
+
+use bridge_model::text::Quoted;
+
+use crate::client::DEAD_SECONDS;
+use crate::framing::MAX_MESSAGE_LEN;
+use crate::replica::MAX_ENTRIES;
+
+/// Why a connection ends. The text follows the name of the database.
+#[derive(Debug, thiserror::Error)]
+pub enum Error {
+    /// The socket failed.
+    #[error(
+        "cannot be reached: {0}; start ovsdb-server, or correct `ovsdb.remote` in the node file"
+    )]
+    Io(#[from] std::io::Error),
+    /// The server closed the connection.
+    #[error("has closed the connection; see the log of ovsdb-server")]
+    Closed,
+    /// The server does not answer.
+    #[error("has not answered for {DEAD_SECONDS} s; restart ovsdb-server")]
+    Silent,
+    /// The server sent something else than the protocol and the schema allow.
+    #[error("does not speak OVSDB ({}); correct `ovsdb.remote` in the node file", Quoted(.0))]
+    Malformed(String),
+    /// The server refused the monitor.
+    #[error("does not serve hardware_vtep ({}); create it from vtep.ovsschema", Quoted(.0))]
+    NoDatabase(String),
+    /// The database exceeds a limit.
+    #[error(
+        "holds more than {MAX_ENTRIES} entries or {} MiB; bind fewer networks to this gateway",
+        MAX_MESSAGE_LEN >> 20
+    )]
+    TooLarge,
+}
+
+impl From<serde_json::Error> for Error {
+    fn from(error: serde_json::Error) -> Self {
+        Self::Malformed(error.to_string())
+    }
+}

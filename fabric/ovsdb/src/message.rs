@@ -1,0 +1,238 @@
+//! The messages of RFC 7047, and the columns of `hardware_vtep` that the gateway reads.
+
+use std::collections::BTreeMap;
+
+use serde::de::IgnoredAny;
+use serde::{Deserialize, Serialize};
+use serde_json::value::RawValue;
+use serde_json::{Value, json};
+
+use crate::Error;
+
+const DATABASE: &str = "hardware_vtep";
+
+/// At most one request of each method is open, so the method serves as its id.
+fn request(method: &str, params: &Value) -> Value {
+    json!({"id": method, "method": method, "params": params})
+}
+
+pub(crate) fn monitor() -> Value {
+    let tables = json!({
+        "Global": {"columns": ["switches"]},
+        "Physical_Switch": {"columns": ["name", "tunnel_ips", "ports"]},
+        "Physical_Port": {"columns": ["name", "vlan_bindings"]},
+        "Logical_Switch": {"columns": ["name", "description", "tunnel_key"]},
+        "Physical_Locator": {"columns": ["dst_ip"]},
+        "Physical_Locator_Set": {"columns": ["locators"]},
+        "Ucast_Macs_Remote": {"columns": ["MAC", "ipaddr", "logical_switch", "locator"]},
+        "Mcast_Macs_Remote": {"columns": ["logical_switch", "locator_set"]},
+    });
+    request("monitor", &json!([DATABASE, null, tables]))
+}
+
+pub(crate) fn transact(operations: Vec<Value>) -> Value {
+    request("transact", &std::iter::once(json!(DATABASE)).chain(operations).collect())
+}
+
+pub(crate) fn echo() -> Value {
+    request("echo", &json!([]))
+}
+
+/// From the server.
+#[derive(Debug)]
+pub(crate) enum Message {
+    /// The whole database.
+    Snapshot(Tables),
+    /// The rows that a transaction has changed.
+    Update(Tables),
+    /// The end of our transaction.
+    Transacted {
+        failure: Option<String>,
+    },
+    /// The server asks for a sign of life.
+    Echo {
+        reply: String,
+    },
+    Other,
+}
+
+#[derive(Deserialize)]
+struct Envelope<'a> {
+    method: Option<String>,
+    #[serde(borrow)]
+    id: Option<&'a RawValue>,
+    #[serde(borrow)]
+    params: Option<&'a RawValue>,
+    #[serde(borrow)]
+    result: Option<&'a RawValue>,
+    error: Option<Failure>,
+}
+
+/// The result of an operation reads as one too, without `error` if it succeeded.
+#[derive(Deserialize)]
+#[serde(untagged)]
+enum Failure {
+    Plain(String),
+    Detailed { error: Option<String>, details: Option<String> },
+}
+
+impl Failure {
+    fn text(self) -> Option<String> {
+        match self {
+            Self::Plain(text) => Some(text),
+            Self::Detailed { error, details: None } => error,
+            Self::Detailed { error, details: Some(details) } => {
+                Some(format!("{}: {details}", error?))
+            }
+        }
+    }
+}
+
+impl Message {
+    pub(crate) fn parse(bytes: &[u8]) -> Result<Self, Error> {
+        let Envelope { method, id, params, result, error } = serde_json::from_slice(bytes)?;
+        let [id, params, result] =
+            [id, params, result].map(|raw| raw.map_or("null", RawValue::get));
+        Ok(match (method.as_deref(), id, error.and_then(Failure::text)) {
+            (Some("update"), ..) => {
+                Self::Update(serde_json::from_str::<(IgnoredAny, _)>(params)?.1)
+            }
+            (Some("echo"), ..) => {
+                Self::Echo { reply: format!(r#"{{"id":{id},"result":{params},"error":null}}"#) }
+            }
+            (None, r#""monitor""#, None) => Self::Snapshot(serde_json::from_str(result)?),
+            (None, r#""monitor""#, Some(failure)) => return Err(Error::NoDatabase(failure)),
+            (None, r#""transact""#, None) => {
+                let results: Vec<Option<Failure>> = serde_json::from_str(result)?;
+                Self::Transacted { failure: results.into_iter().flatten().find_map(Failure::text) }
+            }
+            (None, r#""transact""#, failure) => Self::Transacted { failure },
+            _ => Self::Other,
+        })
+    }
+}
+
+/// `<table-updates>` (4.1.6).
+#[derive(Debug, Default, Deserialize)]
+#[serde(default)]
+pub(crate) struct Tables {
+    #[serde(rename = "Global")]
+    pub global: Rows<IgnoredAny>,
+    #[serde(rename = "Physical_Switch")]
+    pub physical_switches: Rows<PhysicalSwitch>,
+    #[serde(rename = "Physical_Port")]
+    pub ports: Rows<PhysicalPort>,
+    #[serde(rename = "Logical_Switch")]
+    pub logical_switches: Rows<LogicalSwitch>,
+    #[serde(rename = "Physical_Locator")]
+    pub locators: Rows<Locator>,
+    #[serde(rename = "Physical_Locator_Set")]
+    pub locator_sets: Rows<LocatorSet>,
+    #[serde(rename = "Ucast_Macs_Remote")]
+    pub unicast: Rows<Unicast>,
+    #[serde(rename = "Mcast_Macs_Remote")]
+    pub multicast: Rows<Multicast>,
+}
+
+pub(crate) type Rows<T> = BTreeMap<Uuid, RowUpdate<T>>;
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct RowUpdate<T> {
+    /// All monitored columns, or `None` for a deleted row.
+    pub new: Option<T>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct PhysicalSwitch {
+    pub name: String,
+    pub tunnel_ips: Set<String>,
+    pub ports: Set<Reference>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct PhysicalPort {
+    pub name: String,
+    pub vlan_bindings: Tagged<Vec<(u16, Reference)>>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct LogicalSwitch {
+    pub name: String,
+    pub description: String,
+    pub tunnel_key: Set<i64>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Locator {
+    pub dst_ip: String,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct LocatorSet {
+    pub locators: Set<Reference>,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Unicast {
+    #[serde(rename = "MAC")]
+    pub mac: String,
+    pub ipaddr: String,
+    pub logical_switch: Reference,
+    pub locator: Reference,
+}
+
+#[derive(Debug, Deserialize)]
+pub(crate) struct Multicast {
+    pub logical_switch: Reference,
+    pub locator_set: Reference,
+}
+
+/// `["uuid", value]`, `["set", value]` or `["map", value]` (5.1). The schema says which.
+#[derive(Debug, Deserialize)]
+pub(crate) struct Tagged<T> {
+    _tag: IgnoredAny,
+    pub value: T,
+}
+
+pub(crate) type Reference = Tagged<Uuid>;
+
+/// A set of one element may be written as that element.
+#[derive(Debug, Deserialize)]
+#[serde(untagged)]
+pub(crate) enum Set<T> {
+    One(T),
+    Many(Tagged<Vec<T>>),
+}
+
+impl<T> Set<T> {
+    pub(crate) fn as_slice(&self) -> &[T] {
+        match self {
+            Self::One(one) => std::slice::from_ref(one),
+            Self::Many(many) => &many.value,
+        }
+    }
+}
+
+/// The identity of a row.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Deserialize, Serialize)]
+#[serde(try_from = "String", into = "String")]
+pub(crate) struct Uuid(pub u128);
+
+impl TryFrom<String> for Uuid {
+    type Error = std::num::ParseIntError;
+
+    fn try_from(mut text: String) -> Result<Self, Self::Error> {
+        text.retain(|character| character != '-');
+        u128::from_str_radix(&text, 16).map(Self)
+    }
+}
+
+impl From<Uuid> for String {
+    fn from(uuid: Uuid) -> Self {
+        let mut text = format!("{:032x}", uuid.0);
+        for at in [8, 13, 18, 23] {
+            text.insert(at, '-');
+        }
+        text
+    }
+}

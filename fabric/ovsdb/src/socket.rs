@@ -1,0 +1,130 @@
+//! Connects a [`Client`] to the server, the host and the clock.
+
+use std::collections::VecDeque;
+use std::convert::Infallible;
+use std::net::SocketAddr;
+use std::path::PathBuf;
+use std::time::Duration;
+use std::{fmt, io};
+
+use fabric::{Event, Session, Site};
+use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
+use tokio::net::{TcpStream, UnixStream};
+use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+
+use crate::{Client, Error};
+
+const CONNECT_TIMEOUT: Duration = Duration::from_secs(5);
+/// Short, since the controller may be changing VNIs meanwhile.
+const RETRY: Duration = Duration::from_millis(200);
+/// After the server has sent what cannot be used: each attempt may cost it a snapshot.
+const SLOW_RETRY: Duration = Duration::from_secs(10);
+const READ_LEN: usize = 256 << 10;
+/// Beyond it nothing more is read, so that replies to a server that does not read cannot pile up.
+const MAX_UNSENT_LEN: usize = 64 << 20;
+
+/// Where the server listens.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Remote {
+    /// `unix:PATH`.
+    Unix(PathBuf),
+    /// `tcp:ADDRESS:PORT`.
+    Tcp(SocketAddr),
+}
+
+impl fmt::Display for Remote {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Unix(path) => write!(f, "unix:{}", path.display()),
+            Self::Tcp(address) => write!(f, "tcp:{address}"),
+        }
+    }
+}
+
+trait Stream: AsyncRead + AsyncWrite + Unpin {}
+impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
+
+/// Serves the session until the future is dropped. It reconnects by itself.
+pub async fn run(session: Session, remote: Remote) -> Infallible {
+    let mut client = Client::new(remote.to_string(), next_site(&session).await);
+    loop {
+        let Err(error) = match offline(&session, &mut client, connect(&remote)).await {
+            Ok(stream) => converse(&session, &mut client, stream).await,
+            Err(error) => Err(error.into()),
+        };
+        client.disconnected(&error);
+        let pause = match error {
+            Error::Malformed(_) | Error::TooLarge => SLOW_RETRY,
+            Error::Io(_) | Error::Closed | Error::Silent | Error::NoDatabase(_) => RETRY,
+        };
+        offline(&session, &mut client, sleep(pause)).await;
+    }
+}
+
+async fn connect(remote: &Remote) -> io::Result<Box<dyn Stream>> {
+    Ok(match remote {
+        Remote::Unix(path) => Box::new(UnixStream::connect(path).await?),
+        Remote::Tcp(address) => {
+            Box::new(timeout(CONNECT_TIMEOUT, TcpStream::connect(address)).await??)
+        }
+    })
+}
+
+/// Follows the site while `work` runs.
+async fn offline<T>(session: &Session, client: &mut Client, work: impl Future<Output = T>) -> T {
+    tokio::pin!(work);
+    loop {
+        flush(session, client);
+        tokio::select! {
+            done = &mut work => return done,
+            site = next_site(session) => client.set_site(site),
+        }
+    }
+}
+
+async fn converse(
+    session: &Session,
+    client: &mut Client,
+    stream: impl Stream,
+) -> Result<Infallible, Error> {
+    // The server stops reading while it has something to send, so a write must not hold up the reading.
+    let (mut reader, mut writer) = tokio::io::split(stream);
+    let (mut buffer, mut unsent) = (vec![0; READ_LEN], VecDeque::new());
+    let mut ticks = interval(Duration::from_secs(1));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
+    client.connected();
+    loop {
+        unsent.extend(flush(session, client));
+        tokio::select! {
+            read = reader.read(&mut buffer), if unsent.len() < MAX_UNSENT_LEN => match read? {
+                0 => return Err(Error::Closed),
+                len => client.receive(&buffer[..len])?,
+            },
+            len = writer.write(unsent.as_slices().0), if !unsent.is_empty() => {
+                unsent.drain(..len?);
+            }
+            site = next_site(session) => client.set_site(site),
+            _ = ticks.tick() => client.tick()?,
+        }
+    }
+}
+
+/// Hands the updates to the host, and returns what is for the server.
+fn flush(session: &Session, client: &mut Client) -> Vec<u8> {
+    let output = client.take_output();
+    if !output.updates.is_empty() {
+        session.send(output.updates);
+    }
+    output.bytes
+}
+
+/// Cancel-safe.
+async fn next_site(session: &Session) -> Site {
+    loop {
+        for event in session.events().await.into_iter().rev() {
+            if let Event::Site(site) = event {
+                return site;
+            }
+        }
+    }
+}

@@ -1,0 +1,463 @@
+//! The client between a scripted server and a model of the host. The lab has the real server and OVN.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+
+use bridge_model::types::{IndividualMac, Name, VlanId, Vni};
+use fabric::{Bridge, Health, Site, Update};
+use proptest::prelude::*;
+use serde_json::{Value, json};
+
+use crate::bindings::DESCRIPTION;
+use crate::client::{DEAD_SECONDS, PROBE_SECONDS};
+use crate::message::Uuid;
+use crate::{Client, Error};
+
+const BRIDGES: [&str; 2] = ["web", "db"];
+const WEB: u8 = 0;
+const DB: u8 = 1;
+const SERVED: [&str; 3] = ["web 7 floods to 1", "web 7 floods to 2", "web 7 has 1 at 1"];
+
+fn name(text: &str) -> Name {
+    text.parse().unwrap()
+}
+
+fn uuid(number: impl Into<u128>) -> String {
+    Uuid(number.into()).into()
+}
+
+fn to(number: impl Into<u128>) -> Value {
+    json!(["uuid", uuid(number)])
+}
+
+/// Table, number, and the columns or null.
+type Row = (&'static str, u8, Value);
+
+fn key(switch: u8, key: Option<i64>) -> Row {
+    let (name, key) = (BRIDGES[usize::from(switch)], key.map_or(json!(["set", []]), Value::from));
+    ("Logical_Switch", switch, json!({"name": name, "description": DESCRIPTION, "tunnel_key": key}))
+}
+
+fn mac(row: u8, switch: u8, mac: u8, vtep: u8) -> Row {
+    let mac = format!("02:00:00:00:00:{mac:02x}");
+    let new = json!({"MAC": mac, "ipaddr": "", "logical_switch": to(switch), "locator": to(vtep)});
+    ("Ucast_Macs_Remote", row, new)
+}
+
+fn flood(switch: u8) -> Row {
+    let new = json!({"logical_switch": to(switch), "locator_set": to(0u8)});
+    ("Mcast_Macs_Remote", 100 + switch, new)
+}
+
+fn gone((table, number, _): Row) -> Row {
+    (table, number, Value::Null)
+}
+
+struct Rig {
+    client: Client,
+    site: Site,
+    database: Value,
+    vnis: BTreeMap<Name, Vni>,
+    /// With the bridge that each was told for.
+    peers: BTreeMap<(Vni, IpAddr), Name>,
+    macs: BTreeMap<(Vni, IndividualMac), IpAddr>,
+    health: Health,
+    problems: BTreeMap<String, String>,
+    sent: Vec<Value>,
+}
+
+impl Rig {
+    fn new() -> Self {
+        let vtep = IpAddr::from([192, 0, 2, 100]);
+        let bridge =
+            |vid| Bridge { vni: None, vlans: vec![(name("gw"), VlanId::new(vid).unwrap())] };
+        let site = Site {
+            host: name("gw-a"),
+            zone: name("dc"),
+            vtep,
+            own_vtep: vtep,
+            attracts: true,
+            udp_port: 4789,
+            host_vteps: BTreeSet::new(),
+            links: Vec::new(),
+            bridges: [(name("web"), bridge(10)), (name("db"), bridge(20))].into(),
+        };
+        let mut rig = Self {
+            client: Client::new("unix:db".to_owned(), site.clone()),
+            site,
+            database: json!({}),
+            vnis: BTreeMap::new(),
+            peers: BTreeMap::new(),
+            macs: BTreeMap::new(),
+            health: Health::Up,
+            problems: BTreeMap::new(),
+            sent: Vec::new(),
+        };
+        let locator =
+            |last| ("Physical_Locator", last, json!({"dst_ip": format!("192.0.2.{last}")}));
+        let bindings = json!(["map", [[10, to(WEB)], [20, to(DB)]]]);
+        rig.store([1, 2, 3].map(locator));
+        rig.store([
+            ("Physical_Locator_Set", 0, json!({"locators": ["set", [to(1u8), to(2u8)]]})),
+            ("Physical_Switch", 0, json!({"name": "gw-a", "tunnel_ips": vtep, "ports": to(0u8)})),
+            ("Physical_Port", 0, json!({"name": "gw", "vlan_bindings": bindings})),
+            key(WEB, Some(7)),
+            key(DB, Some(8)),
+            flood(WEB),
+            mac(1, WEB, 1, 1),
+        ]);
+        rig
+    }
+
+    fn served() -> Self {
+        let mut rig = Self::new();
+        rig.connect();
+        rig
+    }
+
+    fn store(&mut self, rows: impl IntoIterator<Item = Row>) -> Value {
+        let mut tables = json!({});
+        for (table, number, new) in rows {
+            tables[table][uuid(number)] = json!({"new": new});
+            self.database[table][uuid(number)] = json!({"new": new});
+        }
+        tables
+    }
+
+    fn connect(&mut self) {
+        self.client.connected();
+        self.client.take_output();
+        self.receive(&json!({"id": "monitor", "result": self.database, "error": null}));
+    }
+
+    fn disconnect(&mut self) {
+        self.client.disconnected(&Error::Closed);
+        self.settle();
+    }
+
+    fn commit(&mut self, rows: impl IntoIterator<Item = Row>) {
+        let tables = self.store(rows);
+        self.receive(&json!({"id": null, "method": "update", "params": [null, tables]}));
+    }
+
+    fn receive(&mut self, message: &Value) {
+        self.client.receive(message.to_string().as_bytes()).unwrap();
+        self.settle();
+    }
+
+    fn wait(&mut self, seconds: u32) {
+        for _ in 0..seconds {
+            self.client.tick().unwrap();
+        }
+        self.settle();
+    }
+
+    fn change_site(&mut self, change: impl FnOnce(&mut Site)) {
+        change(&mut self.site);
+        self.client.set_site(self.in_force());
+        self.settle();
+    }
+
+    fn pin(&mut self, bridge: &str, vni: u32) {
+        self.change_site(|site| {
+            site.bridges.get_mut(&name(bridge)).unwrap().vni = Vni::new(vni).ok();
+        });
+    }
+
+    fn in_force(&self) -> Site {
+        let is_free = |vni: &Vni| self.site.bridges.values().all(|other| other.vni != Some(*vni));
+        let mut site = self.site.clone();
+        for (name, bridge) in &mut site.bridges {
+            bridge.vni = bridge.vni.or(self.vnis.get(name).copied().filter(is_free));
+        }
+        site
+    }
+
+    fn bridge_of(&self, vni: Vni) -> Name {
+        self.in_force().bridges.into_iter().find(|(_, bridge)| bridge.vni == Some(vni)).unwrap().0
+    }
+
+    fn settle(&mut self) {
+        let (before, output) = (self.in_force(), self.client.take_output());
+        let sent = serde_json::Deserializer::from_slice(&output.bytes).into_iter::<Value>();
+        self.sent.extend(sent.map(Result::unwrap));
+        for update in output.updates {
+            self.apply(update);
+        }
+        if self.in_force() != before {
+            self.change_site(|_| {});
+        }
+    }
+
+    /// Fails on an update that changes nothing, and on a VNI that changes hands with its peers.
+    fn apply(&mut self, update: Update) {
+        match update {
+            Update::Vni { bridge, vni: Some(vni) } => {
+                assert!(self.peers.keys().all(|(of, _)| *of != vni));
+                assert!(self.macs.keys().all(|(of, _)| *of != vni));
+                assert!(self.vnis.values().all(|other| *other != vni));
+                assert_eq!(self.vnis.insert(bridge, vni), None);
+            }
+            Update::Vni { bridge, vni: None } => assert!(self.vnis.remove(&bridge).is_some()),
+            Update::Peer(vni, vtep) => {
+                assert_eq!(self.peers.insert((vni, vtep), self.bridge_of(vni)), None);
+            }
+            Update::PeerGone(vni, vtep) => assert!(self.peers.remove(&(vni, vtep)).is_some()),
+            Update::Mac(vni, mac, at) => {
+                assert_ne!(self.macs.insert((vni, mac), at.vteps[0]), Some(at.vteps[0]));
+            }
+            Update::MacGone(vni, mac) => assert!(self.macs.remove(&(vni, mac)).is_some()),
+            Update::Health(health) => self.health = health,
+            Update::Problem { subject, message: Some(text) } => {
+                self.problems.insert(subject, text);
+            }
+            Update::Problem { subject, message: None } => _ = self.problems.remove(&subject),
+            _ => {}
+        }
+    }
+
+    fn state(&self) -> Vec<String> {
+        let peers = (self.peers.iter())
+            .map(|((vni, vtep), bridge)| format!("{bridge} {vni} floods to {vtep}"));
+        let macs = (self.macs.iter())
+            .map(|((vni, mac), at)| format!("{} {vni} has {mac} at {at}", self.bridge_of(*vni)));
+        let short = |line: String| line.replace("192.0.2.", "").replace("02:00:00:00:00:0", "");
+        peers.chain(macs).map(short).collect()
+    }
+
+    fn complains_of(&mut self, words: &str) -> bool {
+        self.wait(2);
+        self.problems.values().any(|message| message.contains(words))
+    }
+
+    /// The operations that were sent since the last call.
+    fn written(&mut self) -> Vec<String> {
+        let sent = std::mem::take(&mut self.sent);
+        let operations = sent.iter().flat_map(|one| &one["params"].as_array().unwrap()[1..]);
+        operations.map(|one| format!("{} {}", one["op"], one["table"]).replace('"', "")).collect()
+    }
+}
+
+#[test]
+fn a_database_that_is_right_is_used_and_not_written() {
+    let mut rig = Rig::served();
+    assert_eq!(rig.state(), SERVED);
+    assert!(!rig.complains_of(""));
+    assert_eq!((rig.health, rig.sent), (Health::Up, vec![]));
+}
+
+#[test]
+fn a_migration_is_one_move_and_no_withdrawal() {
+    let mut rig = Rig::served();
+    let tables = rig.store([gone(mac(1, WEB, 1, 1)), mac(2, WEB, 1, 2)]);
+    let update = json!({"method": "update", "params": [null, tables]});
+    rig.client.receive(update.to_string().as_bytes()).unwrap();
+    let there = IpAddr::from([192, 0, 2, 2]);
+    assert!(
+        matches!(&rig.client.take_output().updates[..], [Update::Mac(.., at)] if at.vteps == [there])
+    );
+}
+
+#[test]
+fn a_controller_that_exits_leaves_the_state_and_costs_the_health() {
+    let mut rig = Rig::served();
+    rig.commit([key(WEB, None), key(DB, None), gone(flood(WEB))]);
+    rig.commit([gone(mac(1, WEB, 1, 1))]);
+    assert_eq!(rig.state(), SERVED);
+    assert!(matches!(rig.health, Health::Down(_)));
+    rig.disconnect();
+    assert!(matches!(rig.health, Health::Down(_)));
+    rig.connect();
+    rig.commit([key(WEB, Some(7)), mac(2, WEB, 2, 3)]);
+    assert_eq!(rig.state(), ["web 7 floods to 3", "web 7 has 2 at 3"]);
+    assert_eq!(rig.health, Health::Up);
+}
+
+#[test]
+fn a_database_that_goes_away_and_comes_back_empty_is_written_again() {
+    let mut rig = Rig::served();
+    rig.disconnect();
+    assert!(matches!(rig.health, Health::Stale(_)));
+    rig.database = json!({});
+    rig.connect();
+    assert_eq!(rig.state(), SERVED);
+    assert_eq!(
+        rig.written().join(", "),
+        "insert Logical_Switch, insert Logical_Switch, insert Physical_Port, insert Global, \
+         insert Physical_Switch, mutate Global"
+    );
+}
+
+#[test]
+fn a_held_vni_is_given_up_when_another_network_has_it() {
+    let mut rig = Rig::served();
+    rig.commit([key(WEB, None)]);
+    rig.commit([key(DB, Some(7)), mac(2, DB, 2, 3)]);
+    assert_eq!(rig.state(), ["db 7 floods to 3", "db 7 has 2 at 3"]);
+}
+
+#[test]
+fn a_bridge_without_a_usable_key_has_no_peers() {
+    for (value, words) in [(0, "vtep-logical-switch=web"), (1 << 24, "no VNI"), (8, "same network")]
+    {
+        let mut rig = Rig::served();
+        rig.commit([key(WEB, Some(value))]);
+        assert!(rig.state().is_empty() && rig.complains_of(words), "{value}");
+        assert_eq!(rig.health, Health::Up);
+    }
+}
+
+#[test]
+fn a_vni_of_the_site_gets_peers_only_where_ovn_agrees() {
+    let mut rig = Rig::served();
+    rig.pin("web", 9);
+    assert!(rig.state().is_empty() && rig.complains_of("requested-tnl-key=9"));
+    rig.pin("web", 7);
+    assert_eq!(rig.state(), SERVED);
+}
+
+#[test]
+fn the_site_can_take_a_vni_while_the_database_is_away() {
+    let mut rig = Rig::served();
+    rig.disconnect();
+    rig.pin("db", 7);
+    assert!(rig.state().is_empty());
+}
+
+#[test]
+fn bad_rows_are_problems_for_as_long_as_they_exist() {
+    let mut broadcast = mac(2, WEB, 2, 1);
+    broadcast.2["MAC"] = json!("ff:ff:ff:ff:ff:ff");
+    for (row, words) in [
+        (broadcast, "no unicast MAC"),
+        (mac(2, WEB, 2, 9), "no IPv4"),
+        (mac(0, WEB, 1, 2), "several"),
+    ] {
+        let mut rig = Rig::served();
+        rig.commit([row.clone()]);
+        assert!(rig.complains_of(words), "{words}");
+        assert_eq!(rig.state(), SERVED);
+        rig.commit([gone(row)]);
+        assert!(!rig.complains_of(""));
+    }
+}
+
+#[test]
+fn a_logical_switch_is_deleted_after_its_binding_and_the_controllers_rows() {
+    let mut rig = Rig::served();
+    rig.change_site(|site| _ = site.bridges.remove(&name("web")));
+    assert_eq!(rig.written(), ["insert Physical_Port", "update Physical_Switch"]);
+    rig.commit([(
+        "Physical_Port",
+        0,
+        json!({"name": "gw", "vlan_bindings": ["map", [[20, to(DB)]]]}),
+    )]);
+    rig.receive(&json!({"id": "transact", "result": [{"uuid": to(0u8)}, {"count": 1}]}));
+    assert!(rig.written().is_empty() && rig.state().is_empty());
+    rig.commit([key(WEB, Some(0)), gone(flood(WEB)), gone(mac(1, WEB, 1, 1))]);
+    assert_eq!(rig.written(), ["delete Logical_Switch"]);
+}
+
+#[test]
+fn a_refused_transaction_is_repeated_at_the_next_tick() {
+    let mut rig = Rig::served();
+    rig.commit([("Physical_Port", 0, Value::Null)]);
+    let first = rig.written();
+    rig.receive(&json!({"id": "transact", "result": [{"error": "not allowed"}, null]}));
+    assert!(rig.written().is_empty() && rig.complains_of("not allowed"));
+    assert_eq!(rig.written(), first);
+}
+
+#[test]
+fn bridges_that_share_an_outer_vid_are_both_bound() {
+    let mut rig = Rig::served();
+    rig.change_site(|site| _ = site.bridges.insert(name("db"), site.bridges[&name("web")].clone()));
+    let bound = |at: usize| &rig.sent[0]["params"][at]["row"]["vlan_bindings"][1];
+    assert_eq!((bound(1), bound(2)), (&json!([[10, to(DB)]]), &json!([[10, to(WEB)]])));
+}
+
+#[test]
+fn a_site_that_ovn_cannot_use_is_not_written() {
+    let v6: IpAddr = "2001:db8::1".parse().unwrap();
+    let [one, other] = [8, 9].map(|last| IpAddr::from([192, 0, 2, last]));
+    for bad in [(one, other, 4789), (v6, v6, 4789), (one, one, 8472)] {
+        let mut rig = Rig::served();
+        rig.change_site(|site| (site.vtep, site.own_vtep, site.udp_port) = bad);
+        assert!(matches!(rig.health, Health::Down(_)) && rig.sent.is_empty());
+    }
+}
+
+#[test]
+fn echoes_go_both_ways_and_a_silent_server_is_given_up() {
+    let mut rig = Rig::served();
+    rig.receive(&json!({"id": "echo", "method": "echo", "params": [1]}));
+    rig.wait(PROBE_SECONDS - 1);
+    assert_eq!(rig.sent, [json!({"id": "echo", "result": [1], "error": null})]);
+    rig.wait(1);
+    assert_eq!(rig.sent[1]["method"], "echo");
+    rig.wait(DEAD_SECONDS - PROBE_SECONDS - 1);
+    assert!(matches!(rig.client.tick(), Err(Error::Silent)));
+}
+
+#[test]
+fn what_is_not_this_database_is_an_error_with_a_remedy() {
+    for (bytes, words) in [
+        ("SSH-2.0", "does not speak OVSDB"),
+        (r#"{"method":"update","params":[null,{}]}"#, "before the snapshot"),
+        (r#"{"id":"monitor","error":{"error":"unknown database"}}"#, "vtep.ovsschema"),
+    ] {
+        let error = Rig::new().client.receive(bytes.as_bytes()).unwrap_err();
+        assert!(error.to_string().contains(words), "{error}");
+    }
+}
+
+#[test]
+fn flood_lists_count_towards_the_limit() {
+    let mut rig = Rig::new();
+    rig.store([("Physical_Locator_Set", 0, json!({"locators": ["set", vec![to(1u8); 1000]]}))]);
+    for row in 1000..2000u16 {
+        rig.database["Mcast_Macs_Remote"][uuid(row)] = json!({"new": flood(WEB).2});
+    }
+    let snapshot = json!({"id": "monitor", "result": rig.database}).to_string();
+    assert!(matches!(rig.client.receive(snapshot.as_bytes()), Err(Error::TooLarge)));
+}
+
+fn any_row() -> impl Strategy<Value = Row> {
+    let row = prop_oneof![
+        (0..2u8, prop::sample::select(vec![None, Some(0), Some(7), Some(8)]))
+            .prop_map(|(switch, value)| key(switch, value)),
+        (0..4u8, 0..2u8, 1..3u8, 1..5u8).prop_map(|(a, b, c, d)| mac(a, b, c, d)),
+        (0..2u8).prop_map(flood),
+    ];
+    (row, prop::bool::weighted(0.3))
+        .prop_map(|(row, is_gone)| if is_gone { gone(row) } else { row })
+}
+
+proptest! {
+    #![proptest_config(ProptestConfig {
+        rng_seed: prop::test_runner::RngSeed::Fixed(1),
+        ..ProptestConfig::default()
+    })]
+
+    #[test]
+    fn any_history_ends_where_a_new_client_begins(
+        steps in prop::collection::vec((prop::collection::vec(any_row(), 1..4), 0..5), 0..12),
+    ) {
+        let mut rig = Rig::served();
+        for (rows, way) in steps {
+            if way == 0 {
+                rig.disconnect();
+                rig.store(rows);
+                rig.connect();
+            } else {
+                rig.commit(rows);
+            }
+        }
+        rig.commit([key(WEB, Some(7)), key(DB, Some(8))]);
+        let mut new = Rig { database: rig.database.clone(), ..Rig::new() };
+        new.connect();
+        rig.wait(2);
+        new.wait(2);
+        prop_assert_eq!((rig.state(), rig.problems), (new.state(), new.problems));
+    }
+}

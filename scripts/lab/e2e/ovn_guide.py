@@ -1,0 +1,151 @@
+"""The guide to OVN, and what happens afterwards: hypervisors join, guests migrate, networks and VNIs change."""
+
+import json
+import os
+import re
+import shlex
+from pathlib import Path
+
+from .. import numbered
+from ..netns import PATIENCE, wait_until
+from ..netns import run as execute
+from ..report import Report
+from ..tally import Place, Tally, Way
+from .ovn_pair import OvnPair, block
+from .pair import GATEWAYS, VID
+
+_UNIT = Path(__file__).parents[3] / "packaging" / "sluiced.service"
+
+
+def run(report: Report) -> None:
+    report.title("OVN: the guide")
+    with OvnPair(report) as pair:
+        _units(report, pair)
+        _confine(report, pair)
+        pair.form()
+        _guests(report, pair)
+        _bad_rows(report, pair)
+        _new_database(report, pair)
+        pair.operator("To pin the VNI")
+        pair.reaches("with the VNI pinned", "hv-1", 11)
+        _reused_vni(report, pair)
+
+
+def _units(report: Report, pair: OvnPair) -> None:
+    units = [Path(pair.lab.path(f"vtep-{name}.service")) for name in ("db", "controller")]
+    for unit in units:
+        unit.write_text(block("ini", f"system/{unit.name}"))
+    done = execute("systemd-analyze", "verify", *units, check=False)
+    report.check("systemd accepts the units", done.returncode == 0 and "vtep" not in done.stderr, done.stderr)
+
+
+def _confine(report: Report, pair: OvnPair) -> None:
+    """From now on `sluiced` is no more than its unit makes it, and cannot write to the folders of the databases."""
+    if execute("setpriv", "--reuid=nobody", "true", check=False).returncode != 0:
+        report.skip("sluiced has the rights of its unit", "only root can change the user")
+        return
+    names = " ".join(re.findall(r"^AmbientCapabilities=(.*)", _UNIT.read_text(), re.MULTILINE))
+    capabilities = ",".join(["-all", *names.lower().replace("cap_", "+").split()])
+    command = ["setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", "--no-new-privs", "--pdeathsig=keep",
+               "--securebits=+no_setuid_fixup", f"--inh-caps={capabilities}", f"--ambient-caps={capabilities}",
+               f"--bounding-set={capabilities}", os.environ["SLUICED"]]
+    wrapper, folder = Path(pair.lab.path("confined")), shlex.quote(pair.lab.folder)
+    # `ip netns exec` gives each daemon a mount namespace.
+    wrapper.write_text(f'#!/bin/sh -e\nfor one in {folder}/vtep-*/; do mount -o bind,ro "$one" "$one"; done\n'
+                       f'RUNTIME_DIRECTORY={folder} exec {shlex.join(command)} "$@"\n')
+    wrapper.chmod(0o700)
+    os.environ["SLUICED"] = str(wrapper)
+
+
+def _guests(report: Report, pair: OvnPair) -> None:
+    gateway = pair.gateways[GATEWAYS[0]]
+    site = gateway.cli("export").stdout
+    pair.reaches("the first guest", "hv-1", 11)
+    pair.reaches("the second guest", "hv-2", 12)
+    pair.add_hypervisor(3)
+    pair.reaches("a third hypervisor joins", "hv-3", 13)
+    shown = pair.operator("On a gateway")
+    wanted = [*(leg.v4 for leg in pair.hypervisors.values()), *map(numbered.address, (11, 12, 13))]
+    report.check("`sluice fabric` shows the hypervisors and the guests", all(word in shown for word in wanted), shown)
+    for name in ("hv-2", "hv-3"):
+        pair.chassis[name].unplug()
+    pair.chassis["hv-3"].plug("vm-2")
+    report.check("a guest migrates in silence: the gateway hears of it from OVN",
+                 gateway.wait_mac(numbered.address(12), f"@{pair.hypervisors['hv-3'].v4}"), gateway.macs())
+    pair.reaches("at its new place", "hv-3", 12)
+    report.check("the hypervisor that it has left is no peer any more",
+                 wait_until(lambda: pair.hypervisors["hv-2"].v4 not in gateway.said("fabric", "peers"), PATIENCE, 0.2))
+    report.check("the site is as it was, without tunnels or a VNI",
+                 gateway.cli("export").stdout == site and not re.search(r"\b(tunnels|vni):", site), site)
+    report.check("the gateway is healthy", wait_until(lambda: gateway.cli("status", check=False).returncode == 0, PATIENCE, 0.5),
+                 gateway.cli("status", check=False).stdout)
+
+
+def _bad_rows(report: Report, pair: OvnPair) -> None:
+    name = pair.holder()
+    gateway, vtep = pair.gateways[name], pair.vteps[name]
+    start = vtep.stop_controller()
+    vtep.ctl("add-ucast-remote", "web", "no-mac", pair.hypervisors["hv-1"].v4, "--", "unbind-ls", name, "gw", str(VID))
+    report.check("a row with a bad MAC is a condition", gateway.wait_reason("CONTROLLER_PROBLEM"), gateway.reasons())
+    bindings = vtep.ctl("list-bindings", name, "gw")
+    report.check("a binding that somebody removes is written again", bindings.split() == [f"{VID:04}", "web"], bindings)
+    pair.reaches("meanwhile", "hv-1", 11)
+    start()
+    report.check("the condition goes with the row", gateway.wait_reason("CONTROLLER_PROBLEM", there=False), gateway.reasons())
+
+
+def _new_database(report: Report, pair: OvnPair) -> None:
+    for name, vtep in pair.vteps.items():
+        vtep.stop_database()
+        report.check(f"{name} reports that its database is gone", pair.gateways[name].wait_reason("CONTROLLER_STALE"))
+    pair.reaches("without any database", "hv-1", 11)
+    for vtep in pair.vteps.values():
+        vtep.create()
+        vtep.start_both()
+    pair.settle()
+    pair.reaches("with databases that began empty", "hv-1", 11)
+
+
+def _reused_vni(report: Report, pair: OvnPair) -> None:
+    """`old` is deleted and `new` gets its VNI, while the DF of `old` hears nothing of it and the other gateway does."""
+    first, central = pair.gateways[GATEWAYS[0]], pair.central
+    vids = {"old": 200, "new": 300}
+    first.apply(json.dumps({"bridges": [{"name": name} for name in vids],
+                            "vlanLinks": [{"gatewayBridge": "gw", "vid": vid, "bridge": name} for name, vid in vids.items()]}))
+
+    def create(network: str) -> int:
+        central.nbctl("ls-add", network)
+        central.add_guest(network, f"vm-{network}", numbered.address(14))
+        pair.bind(network)
+        pair.chassis["hv-2"].plug(f"vm-{network}")
+        return central.vni(network)
+    vni = create("old")
+    pair.reaches("a second network", "hv-2", 14, vids["old"])
+    report.check("a bridge that is in no network is a condition", first.wait_reason("CONTROLLER_PROBLEM"), first.reasons())
+    forwarders = [_forwarder(pair, vid) for vid in vids.values()]
+    start = pair.vteps[forwarders[0]].stop_database()
+    pair.chassis["hv-2"].unplug()
+    central.nbctl("ls-del", "old")
+    streams = Tally(pair.lab, "reuse", {
+        "old": Way((pair.stations, "server"), vids["old"], "old"),
+        "new": Way((pair.stations, "hv-2"), None, "server"),
+    }, {"old": Place(pair.segment, "server", vids["old"]), "server": Place(pair.stations, "server", vids["new"]),
+        "guest": Place(pair.stations, "hv-2")})
+    report.check("OVN gives the VNI to the next network, which has the other DF",
+                 create("new") == vni and set(forwarders) == set(GATEWAYS), forwarders)
+    report.check("the new network works while a gateway is behind", streams.wait_flow(2, PATIENCE, streams.mark()))
+    start()
+    pair.settle()
+    report.check("and when it has caught up", streams.wait_flow(2, PATIENCE, streams.mark()))
+    streams.stop()
+    outcomes = [streams.outcome(way) for way in vids]
+    report.check("no frame has crossed between the two", all(one.once for one in outcomes) and not streams.mistagged,
+                 (outcomes, streams.mistagged))
+    first.cli("delete", f"vlanLinks/gw/{vids['old']}")
+    report.check("a logical switch goes with its VLAN link", wait_until(
+        lambda: all(vtep.ctl("list-ls").split() == ["new", "web"] for vtep in pair.vteps.values()), PATIENCE, 0.2))
+
+
+def _forwarder(pair: OvnPair, vid: int) -> str:
+    return next(name for name, gateway in pair.gateways.items()
+                if any(str(vid) in str(port.get("forwardingVids")) for port in gateway.json("ports")["ports"]))

@@ -1,0 +1,19 @@
+"""Faults of a pair of gateways of OVN, in mode `mlag`."""
+
+from typing import Any
+
+from ..report import Report
+from .ovn_pair import OvnPair
+from .redundancy_mlag import Bond
+
+
+class _OvnBond(OvnPair, Bond):
+    def overlay(self) -> dict[str, Any]:
+        return super().overlay() | self.physical()
+
+
+def run(report: Report) -> None:
+    report.title("OVN: one LACP bond over two gateways")
+    with _OvnBond(report) as bond:
+        bond.form()
+        bond.try_faults()
