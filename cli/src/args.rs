@@ -39,7 +39,7 @@ pub(crate) use self::cluster::{Cluster, ClusterCertificate, ClusterJoin, Cluster
 pub(crate) use self::counters::{Drops, Ports, Tunnels};
 pub(crate) use self::create::{Create, Edit};
 pub(crate) use self::events::{Events, Severity};
-pub(crate) use self::fabric::{Fabric, FabricCommand};
+pub(crate) use self::fabric::{Fabric, FabricCommand, Frr};
 pub(crate) use self::fdb::{Fdb, FdbAdd, FdbDel, FdbFlush, FdbHistory, FdbShow};
 pub(crate) use self::host::{Host, HostSetup};
 pub(crate) use self::hosts::Hosts;

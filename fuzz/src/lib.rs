@@ -11,6 +11,7 @@
 )]
 
 mod authority;
+mod evpn;
 mod files;
 mod members;
 mod offload;
@@ -24,6 +25,7 @@ mod stored;
 mod wire;
 
 pub use authority::authority;
+pub use evpn::evpn;
 pub use files::{node, site};
 pub use members::members;
 pub use offload::offload;

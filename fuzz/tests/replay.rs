@@ -74,6 +74,11 @@ fn node_files_hold_on_every_input_of_the_corpus() {
 }
 
 #[test]
+fn the_evpn_parsers_hold_on_every_input_of_the_corpus() {
+    replay_seeded(fuzz::evpn, "evpn");
+}
+
+#[test]
 fn sealed_messages_hold_on_every_input_of_the_corpus() {
     replay_seeded(fuzz::sealed, "sealed");
 }

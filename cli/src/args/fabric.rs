@@ -42,4 +42,29 @@ pub(crate) enum FabricCommand {
     },
     /// List the underlay routes
     Routes(Hosts),
+    /// Print the FRR configuration that joins a host to an EVPN fabric
+    Frr(Frr),
+}
+
+/// Arguments of `fabric frr`.
+#[derive(Debug, Args)]
+pub(crate) struct Frr {
+    /// The host's AS number
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..))]
+    pub(crate) asn: u32,
+    /// The address of a BGP neighbour, or a tap for unnumbered BGP; may be repeated
+    #[arg(
+        long = "neighbor",
+        alias = "neighbour",
+        value_name = "IP|TAP",
+        required = true,
+        value_delimiter = ','
+    )]
+    pub(crate) neighbors: Vec<String>,
+    /// The neighbours are in other ASes (eBGP)
+    #[arg(long)]
+    pub(crate) external: bool,
+    /// Which hosts.
+    #[command(flatten)]
+    pub(crate) hosts: Hosts,
 }

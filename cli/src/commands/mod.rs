@@ -21,6 +21,7 @@ mod explain;
 mod fabric;
 mod fdb;
 mod findings;
+mod frr;
 mod get;
 mod history;
 mod host;

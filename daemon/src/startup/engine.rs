@@ -137,6 +137,7 @@ impl Engine {
         let facts = HostFacts {
             name: site_name(&opener.runtime.plan.name),
             ovsdb: opener.node.ovsdb.clone(),
+            frr_run_dir: opener.node.frr_run_dir.clone(),
             node_file: node_path.display().to_string(),
             site_file: opener.node.site.display().to_string(),
             notes: limits(&opener.runtime.plan),

@@ -220,6 +220,8 @@ pub struct HostFacts {
     pub name: Name,
     /// The database of a zone with `controlPlane: ovsdb`.
     pub ovsdb: pmd_config::node::OvsdbRemote,
+    /// The folder of FRR's sockets.
+    pub frr_run_dir: std::path::PathBuf,
     /// The node file.
     pub node_file: String,
     /// The site file.

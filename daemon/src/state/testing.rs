@@ -63,6 +63,7 @@ pub(crate) fn shared(text: &str, interfaces: &[&str]) -> Shared {
     let host = HostFacts {
         name,
         ovsdb: pmd_config::node::OvsdbRemote::default(),
+        frr_run_dir: "/run/frr".into(),
         node_file: "sluice.toml".to_owned(),
         site_file: "site.yaml".to_owned(),
         notes: Vec::new(),

@@ -79,6 +79,8 @@ pub struct NodeFile {
     pub ovsdb: OvsdbRemote,
     /// What an interface may name that comes through the API.
     pub allow: Allow,
+    /// The folder of FRR's sockets, for a tunnel zone with `controlPlane: evpn`.
+    pub frr_run_dir: PathBuf,
     /// The interfaces in the order of the text.
     pub interfaces: Vec<Interface>,
 }
@@ -233,6 +235,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
     let metrics = read_metrics(top, cluster.as_ref(), api);
     let ovsdb = ovsdb::read(top).unwrap_or_default();
     let allow = allow::read(top);
+    let frr_run_dir = read_evpn(top);
     let interfaces = read_interfaces(top, &mut claims);
     top.refuse_the_rest();
     NodeFile {
@@ -251,6 +254,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
         metrics,
         ovsdb,
         allow,
+        frr_run_dir,
         interfaces,
     }
 }
@@ -399,6 +403,14 @@ fn read_control(top: &Fields<'_, '_>, claims: &mut interface::Claims) -> (PathBu
         span,
     );
     (value, group)
+}
+
+fn read_evpn(top: &Fields<'_, '_>) -> PathBuf {
+    const DEFAULT: &str = "/run/frr";
+    let Some(section) = top.table("evpn") else { return DEFAULT.into() };
+    let run_dir = section.absolute_path("run_dir", DEFAULT);
+    section.refuse_the_rest();
+    run_dir.map_or_else(|| DEFAULT.into(), |at| at.value)
 }
 
 fn read_interfaces(top: &Fields<'_, '_>, claims: &mut interface::Claims) -> Vec<Interface> {

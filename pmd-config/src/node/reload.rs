@@ -89,6 +89,7 @@ impl NodeFile {
             control_group,
             cluster,
             api,
+            frr_run_dir,
             metrics,
             ovsdb,
             allow: _,
@@ -106,6 +107,7 @@ impl NodeFile {
             ("control.group", *control_group == started.control_group),
             ("cluster", *cluster == started.cluster),
             ("api", *api == started.api),
+            ("evpn", *frr_run_dir == started.frr_run_dir),
             ("metrics", *metrics == started.metrics),
             ("ovsdb", *ovsdb == started.ovsdb),
         ];

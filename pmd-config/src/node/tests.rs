@@ -52,6 +52,7 @@ fn an_empty_file_means_the_defaults() {
         control_group: None,
         cluster: None,
         api: None,
+        frr_run_dir: "/run/frr".into(),
         metrics: None,
         ovsdb: OvsdbRemote::Unix("/run/vtep/db.sock".into()),
         allow: Allow::default(),
@@ -309,7 +310,7 @@ fn an_unknown_key_is_refused_with_the_nearest_known_one() {
     refused(
         "eal_flags = \"-l 1\"",
         &[
-            "1:1 unknown key \"eal_flags\"; known here: allow, api, cluster, control, cores, idle_sleep, interfaces, memory, metrics, name, ovsdb, site, state, stations",
+            "1:1 unknown key \"eal_flags\"; known here: allow, api, cluster, control, cores, evpn, idle_sleep, interfaces, memory, metrics, name, ovsdb, site, state, stations",
         ],
     );
     refused(

@@ -55,11 +55,16 @@ OPERATE = {
 }
 # The same for `./scripts/soak fabric`.
 FABRIC = {
+    "evpn_lease": ("gobgpd",),
+    "evpn_mlag": (),
+    "evpn_anycast": (),
+    "evpn_anycast_mlag": (),
+    "evpn_alone": ("gobgpd",),
     **dict.fromkeys(("ovn_guide", "ovn_lease", "ovn_mlag", "ovn_scale"),
                     ("ovn-central", "ovn-host", "ovn-controller-vtep", "openvswitch-vtep", "python3-yaml", "systemd")),
 }
-# What `./scripts/bench cluster` runs.
-BENCH = ("redundancy_changes",)
+# What `./scripts/bench` runs.
+BENCH = ("redundancy_changes", "evpn_scale")
 PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE, *FABRIC, *BENCH)}
 # Only when they are named.
 LONG = ("overlay_matrix", "redundancy_shared", "upgrade", *BRIDGE, *OPERATE, *FABRIC, *BENCH)

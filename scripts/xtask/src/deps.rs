@@ -38,6 +38,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
         ],
     ),
     ("fabric", &["bridge-model"]),
+    ("fabric-evpn", &["bridge-model", "fabric"]),
     ("fabric-ovsdb", &["bridge-model", "fabric"]),
     ("fwd", &["bridge-model", "wire"]),
     ("dpdk-sys", &[]),
@@ -62,6 +63,7 @@ const ALLOWED: &[(&str, &[&str])] = &[
             "cluster-security",
             "fabric",
             "fabric-ovsdb",
+            "fabric-evpn",
             "failover",
             "fwd",
             "loadgen",
@@ -76,9 +78,10 @@ const ALLOWED: &[(&str, &[&str])] = &[
 ];
 
 /// What the composition root may see.
-const EVERYTHING: [&str; 14] = [
+const EVERYTHING: [&str; 15] = [
     "bridge-model",
     "fabric",
+    "fabric-evpn",
     "fabric-ovsdb",
     "failover",
     "protocols",

@@ -22,7 +22,9 @@ async fn run(
     shared: &Shared,
 ) -> Result<Infallible, String> {
     match source {
-        ControlPlane::Evpn => Err("this build has no EVPN adapter".to_owned()),
+        ControlPlane::Evpn => fabric_evpn::run(session, shared.host.frr_run_dir.clone())
+            .await
+            .map_err(|why| why.to_string()),
         // These two have no adapter.
         ControlPlane::None | ControlPlane::Api => std::future::pending().await,
         ControlPlane::Ovsdb => {
@@ -41,6 +43,15 @@ async fn keep_running(source: ControlPlane, shared: &Shared) {
         let Err(why) = run(source, session, shared).await;
         hub.with(|fabric| fabric.end_session(&why));
         tokio::time::sleep(RESTART).await;
+    }
+}
+
+/// Removes what the adapter of a former control plane has kept for its next start.
+pub(super) fn clean_up(source: ControlPlane) {
+    if source == ControlPlane::Evpn
+        && let Err(why) = fabric_evpn::remove_mirror()
+    {
+        tracing::warn!(%why, "cannot remove the EVPN mirror, so FRR goes on advertising this host: run `ip link delete group 21324`");
     }
 }
 

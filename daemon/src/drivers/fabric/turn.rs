@@ -13,7 +13,7 @@ use fabric::{Bindings, Fabric, Health, Zone};
 use parking_lot::MutexGuard;
 use pmd_config::node;
 
-use super::adapter::Adapter;
+use super::adapter::{self, Adapter};
 use super::bindings::Bound;
 use super::ports::Ports;
 use super::table::{Scan, Table};
@@ -118,6 +118,7 @@ impl Driver {
         };
         let zone = Zone::of(&site.topology, &site.view.host, tap);
         let journal = if zone.is_some() { JOURNAL } else { 0 };
+        let former = self.shared.fabric.hub.with(|fabric| fabric.zone().source);
         if self.shared.fabric.hub.configure(zone) {
             let fids = std::mem::take(&mut self.run).ports.vnis.into_keys().collect();
             self.forget(&fids);
@@ -125,6 +126,7 @@ impl Driver {
             self.shared.learning.lock().learner.keep_touched(journal);
             self.shared.fabric.conditions.lock().clear();
             self.mark_multihomed(site);
+            adapter::clean_up(former.unwrap_or_default());
         }
     }
 

@@ -1,0 +1,150 @@
+//! `sluice fabric frr`: the configuration of FRR that goes with a host's part of the site.
+
+use std::collections::BTreeMap;
+use std::io::Write;
+use std::net::{IpAddr, Ipv4Addr};
+
+use bridge_model::site;
+use bridge_model::text::Quoted;
+use bridge_model::topology::Host;
+use proto::v1::{ExportRequest, GetStatusRequest, ListInterfacesRequest};
+
+use super::check::shown;
+use super::hosts::{self, Body, View};
+use crate::args::Frr;
+use crate::client::Client;
+use crate::exit::Exit;
+use crate::failure::Failure;
+use crate::output::Output;
+
+/// The kernel's names of a host's taps, by their names in the node file.
+type Taps = BTreeMap<String, String>;
+
+/// Prints the configuration.
+pub(super) async fn run<W: Write>(
+    client: &Client,
+    given: &Frr,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let view = async |client: &Client| {
+        let (host, taps) = read(client).await?;
+        let text = configuration(&host, &taps, given)?;
+        let value = serde_json::json!({ "configuration": text });
+        Ok(View {
+            value,
+            names: vec![host.name.to_string()],
+            body: Body::Text(text),
+            exit: Exit::Ok,
+        })
+    };
+    hosts::show(client, &given.hosts, out, view).await
+}
+
+async fn read(client: &Client) -> Result<(Host, Taps), Failure> {
+    let (mut state, mut config) = (client.state(), client.config());
+    let name = client.call("read the status", state.get_status(GetStatusRequest {})).await?.host;
+    let document = client.call("export the site", config.export(ExportRequest {})).await?.document;
+    let site = site::parse_objects("the site", &document)
+        .map_err(|errors| Failure::Site(shown(&errors)))?;
+    let host = site.hosts.values().find(|host| host.name.as_str() == name).ok_or_else(|| {
+        Failure::NotFound {
+            message: format!("the site has no hosts/{name}; add it, with `vtep` and `underlay`"),
+        }
+    })?;
+    let all = client
+        .call("list the interfaces", state.list_interfaces(ListInterfacesRequest::default()))
+        .await?;
+    let taps = all.interfaces.iter().filter(|interface| interface.kind == "tap");
+    let taps = taps
+        .map(|tap| (tap.name.clone(), tap.settings.get("interface").unwrap_or(&tap.name).clone()));
+    Ok((host.clone(), taps.collect()))
+}
+
+fn configuration(host: &Host, taps: &Taps, given: &Frr) -> Result<String, Failure> {
+    let lacks = |what: &str| Failure::Site(format!("hosts/{} has no {what}", host.name));
+    let vtep = host.vtep.v4.ok_or_else(|| lacks("IPv4 `vtep`, which EVPN needs; add one"))?;
+    let links: Vec<_> = host
+        .underlay
+        .iter()
+        .filter_map(|link| Some((taps.get(link.kernel.as_ref()?.as_str())?, &link.addresses)))
+        .collect();
+    if links.is_empty() {
+        return Err(lacks(
+            "tap for FRR; add an interface of kind \"tap\", and name it in the `kernel` key of an underlay link",
+        ));
+    }
+    let is_known = |neighbor: &String| {
+        neighbor.parse::<IpAddr>().is_ok() || links.iter().any(|(tap, _)| *tap == neighbor)
+    };
+    if let Some(unknown) = given.neighbors.iter().find(|neighbor| !is_known(neighbor)) {
+        let names: Vec<_> = links.iter().map(|(tap, _)| tap.as_str()).collect();
+        return Err(Failure::Usage(format!(
+            "--neighbor {}: write an IP address, or one of the taps {}",
+            Quoted(unknown),
+            names.join(", ")
+        )));
+    }
+
+    let mut lines =
+        vec!["frr defaults datacenter".to_owned(), "log syslog informational".to_owned()];
+    for (tap, addresses) in &links {
+        let addresses =
+            addresses.iter().map(|address| format!("{} address {address}", family(address.addr())));
+        lines.extend(section(&format!("interface {tap}"), addresses, "exit"));
+    }
+    let own =
+        links.iter().flat_map(|(_, addresses)| *addresses).find(|address| address.addr() == vtep);
+    if own.is_none() {
+        lines.extend(section("interface lo", [format!("ip address {vtep}/32")], "exit"));
+    }
+    for route in &host.routes {
+        lines.extend(
+            route.via.iter().map(|via| format!("{} route {} {via}", family(*via), route.to)),
+        );
+    }
+    lines.push("ip nht resolve-via-default".to_owned());
+    // Between two leaves, the host must not offer itself as a path.
+    lines.push("bgp as-path access-list own seq 5 permit ^$".to_owned());
+    let timers = ["receive-interval 100", "transmit-interval 100"].map(str::to_owned);
+    lines.extend(section("bfd", section("profile fabric", timers, "exit"), "exit"));
+    let routed = own.is_none_or(|address| address.prefix_len() == 32).then_some(vtep.into());
+    let networks = routed.into_iter().chain(host.anycast_vtep.filter(IpAddr::is_ipv4));
+    lines.extend(router(given, vtep, networks));
+    Ok(lines.join("\n") + "\n")
+}
+
+fn router(given: &Frr, id: Ipv4Addr, networks: impl Iterator<Item = IpAddr>) -> Vec<String> {
+    let mut lines = vec![
+        format!("bgp router-id {id}"),
+        // The anycast address is to be advertised only while a tap has it.
+        "bgp network import-check".to_owned(),
+        "bgp bestpath as-path multipath-relax".to_owned(),
+        "neighbor fabric peer-group".to_owned(),
+        format!(
+            "neighbor fabric remote-as {}",
+            if given.external { "external" } else { "internal" }
+        ),
+        "neighbor fabric bfd".to_owned(),
+        "neighbor fabric bfd profile fabric".to_owned(),
+    ];
+    lines.extend(given.neighbors.iter().map(|neighbor| match neighbor.parse::<IpAddr>() {
+        Ok(address) => format!("neighbor {address} peer-group fabric"),
+        Err(_) => format!("neighbor {neighbor} interface v6only peer-group fabric"),
+    }));
+    let unicast = networks
+        .map(|address| format!("network {address}/32"))
+        .chain(["neighbor fabric filter-list own out".to_owned()]);
+    lines.extend(section("address-family ipv4 unicast", unicast, "exit-address-family"));
+    let evpn = ["neighbor fabric activate", "advertise-all-vni"].map(str::to_owned);
+    lines.extend(section("address-family l2vpn evpn", evpn, "exit-address-family"));
+    section(&format!("router bgp {}", given.asn), lines, "exit")
+}
+
+fn section(head: &str, body: impl IntoIterator<Item = String>, end: &str) -> Vec<String> {
+    let body = body.into_iter().map(|line| format!(" {line}"));
+    [head.to_owned()].into_iter().chain(body).chain([end.to_owned()]).collect()
+}
+
+const fn family(address: IpAddr) -> &'static str {
+    if address.is_ipv4() { "ip" } else { "ipv6" }
+}

@@ -1,0 +1,212 @@
+//! From the host to the kernel: the mirrors' devices, local MACs and the anycast address.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bridge_model::types::{IndividualMac, Vni};
+use nix::errno::Errno;
+
+use super::Adapter;
+use super::mirror::Side;
+use crate::kernel::{Device, Endpoint, Request, Role};
+
+/// A device takes the kernel milliseconds, during which MACs and BGP's health have to wait.
+const DEVICE_REQUESTS_PER_TURN: usize = 12;
+const MACS_PER_TURN: usize = 4096;
+pub(super) const RETRY: Duration = Duration::from_secs(5);
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    local: BTreeMap<Vni, BTreeSet<IndividualMac>>,
+    /// Until `local` is complete, the MACs of an earlier run stay advertised.
+    is_complete: bool,
+    /// Local MACs that are newer than any route. Only these displace a remote entry, or two VTEPs would outbid each other forever.
+    fresh: BTreeSet<(Vni, IndividualMac)>,
+    pending: BTreeSet<(Vni, IndividualMac)>,
+    /// What is left alone until `retry_at`: VNIs, and `None` for the anycast address.
+    refused: BTreeSet<Option<Vni>>,
+    retry_at: Duration,
+}
+
+impl State {
+    pub(super) fn add(&mut self, vni: Vni, mac: IndividualMac) {
+        self.local.entry(vni).or_default().insert(mac);
+        self.fresh.insert((vni, mac));
+        self.pending.insert((vni, mac));
+    }
+
+    pub(super) fn remove(&mut self, vni: Vni, mac: IndividualMac) {
+        if self.local.get_mut(&vni).is_some_and(|macs| macs.remove(&mac) && macs.is_empty()) {
+            self.local.remove(&vni);
+        }
+        self.fresh.remove(&(vni, mac));
+        self.pending.insert((vni, mac));
+    }
+
+    pub(super) fn complete(&mut self, advertised: impl Iterator<Item = (Vni, IndividualMac)>) {
+        self.is_complete = true;
+        self.pending.extend(advertised);
+    }
+
+    /// The mirror's entry for a MAC has changed.
+    pub(super) fn review(&mut self, vni: Vni, mac: IndividualMac, side: Option<Side>) {
+        if self.is_local(vni, mac) != (side == Some(Side::Local)) {
+            self.pending.insert((vni, mac));
+        }
+    }
+
+    fn is_local(&self, vni: Vni, mac: IndividualMac) -> bool {
+        self.local.get(&vni).is_some_and(|macs| macs.contains(&mac))
+    }
+}
+
+impl Adapter {
+    /// Whether [`Self::requests`] has more to look at.
+    pub(crate) fn has_work(&self) -> bool {
+        self.site.is_some() && !(self.changed.devices.is_empty() && self.export.pending.is_empty())
+    }
+
+    /// The next steps. The notifications that they cause lead to further ones.
+    pub(crate) fn requests(&mut self, now: Duration) -> Vec<Request> {
+        if self.site.is_none() {
+            return Vec::new();
+        }
+        self.retry(now);
+        let mut requests = self.anycast_requests();
+        let mut devices = Vec::new();
+        while devices.len() < DEVICE_REQUESTS_PER_TURN
+            && let Some(vni) = self.changed.devices.pop_first()
+        {
+            if !self.export.refused.contains(&Some(vni)) {
+                let steps = self.device_requests(vni);
+                if steps.is_empty() {
+                    let macs = self.export.local.get(&vni).into_iter().flatten();
+                    self.export.pending.extend(macs.map(|mac| (vni, *mac)));
+                }
+                devices.extend(steps);
+            }
+        }
+        for _ in 0..MACS_PER_TURN {
+            let Some((vni, mac)) = self.export.pending.pop_first() else { break };
+            requests.extend(self.mac_request(vni, mac));
+        }
+        if !devices.is_empty() {
+            self.bgp.note_news(now);
+        }
+        requests.extend(devices);
+        requests
+    }
+
+    pub(crate) fn refused(&mut self, now: Duration, request: Request, errno: Errno) {
+        if self.export.refused.is_empty() {
+            let remedy = match errno {
+                Errno::EPERM => "give sluiced CAP_NET_ADMIN",
+                Errno::EOPNOTSUPP => "load the kernel modules bridge, veth and vxlan",
+                Errno::EEXIST => {
+                    "remove the kernel device or address that has this name, VNI or value"
+                }
+                Errno::EADDRINUSE => "stop what listens on the zone's UDP port in the kernel",
+                _ => "see the kernel's log",
+            };
+            self.set_problem(
+                "mirror devices",
+                Some(format!("cannot {request}: {}; {remedy}", errno.desc())),
+            );
+            self.export.retry_at = now + RETRY;
+        }
+        if let Request::Advertise(vni, _, mac) = request {
+            self.export.fresh.insert((vni, mac));
+        }
+        self.export.refused.insert(request.vni());
+    }
+
+    fn retry(&mut self, now: Duration) {
+        if now < self.export.retry_at {
+            return;
+        }
+        if self.export.refused.is_empty() {
+            self.set_problem("mirror devices", None);
+        } else {
+            self.changed
+                .devices
+                .extend(std::mem::take(&mut self.export.refused).into_iter().flatten());
+            self.export.pending.extend(self.mirror.local_macs());
+            self.export.retry_at = now + RETRY;
+        }
+    }
+
+    fn endpoint(&self) -> Option<Endpoint> {
+        let site = self.site.as_ref()?;
+        let IpAddr::V4(address) = site.vtep else { return None };
+        Some(Endpoint { address, udp_port: site.udp_port })
+    }
+
+    /// FRR advertises the anycast address while a device has it. A tap takes it along when the daemon dies.
+    fn anycast_requests(&self) -> Vec<Request> {
+        if self.export.refused.contains(&None) {
+            return Vec::new();
+        }
+        let attracts =
+            self.site.as_ref().is_some_and(|site| site.attracts && site.vtep != site.own_vtep);
+        let wanted = match self.endpoint().filter(|_| attracts) {
+            Some(endpoint) => self.taps().map(|(tap, _)| (tap, endpoint.address)).collect(),
+            None => BTreeSet::new(),
+        };
+        let surplus = self
+            .mirror
+            .anycast
+            .difference(&wanted)
+            .map(|&(tap, address)| Request::DeleteAnycast(tap, address));
+        let missing = wanted
+            .difference(&self.mirror.anycast)
+            .map(|&(tap, address)| Request::AddAnycast(tap, address));
+        surplus.chain(missing).collect()
+    }
+
+    fn device_requests(&self, vni: Vni) -> Vec<Request> {
+        let devices = Role::ALL.map(|role| Device(vni, role));
+        let links = devices.map(|device| self.mirror.link(device));
+        let each = devices.into_iter().zip(links);
+        let Some(endpoint) = self.endpoint().filter(|_| self.vnis.contains(&vni)) else {
+            return each
+                .rev()
+                .filter_map(|(device, link)| link.map(|_| Request::Delete(device)))
+                .collect();
+        };
+        let [Some(bridge), Some(_), Some(vxlan)] = links else {
+            return each
+                .filter(|(_, link)| link.is_none())
+                .map(|(device, _)| Request::Create(device, endpoint))
+                .collect();
+        };
+        if vxlan.endpoint != Some(endpoint) {
+            return vec![Request::Delete(Device(vni, Role::Vxlan))];
+        }
+        devices
+            .into_iter()
+            .filter(|device| !self.is_enabled(*device))
+            .map(|device| Request::Enable(device, bridge.index))
+            .collect()
+    }
+
+    fn is_enabled(&self, device @ Device(vni, role): Device) -> bool {
+        let links = self.mirror.link(device).zip(self.mirror.link(Device(vni, Role::Bridge)));
+        links.is_some_and(|(link, bridge)| {
+            link.is_up && (role == Role::Bridge || link.master == Some(bridge.index))
+        })
+    }
+
+    fn mac_request(&mut self, vni: Vni, mac: IndividualMac) -> Option<Request> {
+        let port = Device(vni, Role::Port);
+        let port = self.mirror.link(port).filter(|_| self.is_enabled(port))?.index;
+        let side = self.mirror.side(vni, mac);
+        if !self.export.is_local(vni, mac) {
+            return (side == Some(Side::Local) && self.export.is_complete)
+                .then_some(Request::Withdraw(vni, port, mac));
+        }
+        let is_fresh = self.export.fresh.remove(&(vni, mac));
+        (side.is_none() || side == Some(Side::Remote) && is_fresh)
+            .then_some(Request::Advertise(vni, port, mac))
+    }
+}

@@ -1,0 +1,147 @@
+//! From the kernel to the host: peers, remote MACs and routes.
+//!
+//! What appears or moves is told at once. But FRR also empties the mirror when it stops or loses its sessions, so what disappears
+//! is told only after FRR has proved to be well.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::mem::{replace, take};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bridge_model::types::{IndividualMac, Vni};
+use fabric::{NextHop, Update};
+use ipnet::IpNet;
+
+use super::mirror::Side;
+use super::{Adapter, Probe};
+use crate::kernel::Route;
+
+/// The rest after a dump of the routing table, for each route in it. It keeps a large, busy table from taking the thread.
+const REST_PER_ROUTE: Duration = Duration::from_micros(20);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Fact {
+    Peer(Vni, IpAddr),
+    Mac(Vni, IndividualMac),
+    Route(IpNet),
+}
+
+impl Fact {
+    const fn withdrawal(self) -> Update {
+        match self {
+            Self::Peer(vni, vtep) => Update::PeerGone(vni, vtep),
+            Self::Mac(vni, mac) => Update::MacGone(vni, mac),
+            Self::Route(to) => Update::Route(to, Vec::new()),
+        }
+    }
+}
+
+#[derive(Debug, Default)]
+pub(super) struct State {
+    routes: BTreeMap<IpNet, Vec<NextHop>>,
+    next_dump: Duration,
+    /// What has disappeared since the last good probe. The next one may have been answered before that.
+    missing: BTreeSet<Fact>,
+    /// What had disappeared by the last good probe, and goes with the next.
+    expiring: BTreeSet<Fact>,
+    is_synced: bool,
+}
+
+impl Adapter {
+    pub(crate) fn needs_routes(&self, now: Duration) -> bool {
+        self.changed.routes && self.site.is_some() && now >= self.import.next_dump
+    }
+
+    /// Takes the whole routing table. Of the routes over taps, those with the lowest metric count.
+    pub(crate) fn set_routes(&mut self, now: Duration, mut table: Vec<Route>) {
+        self.changed.routes = false;
+        self.import.next_dump =
+            now + REST_PER_ROUTE * u32::try_from(table.len()).unwrap_or(u32::MAX);
+        table.sort_by_key(|route| route.metric);
+        let taps: BTreeMap<_, _> = self.taps().collect();
+        let next_hop =
+            |(index, address)| Some(NextHop { link: (*taps.get(&index)?).to_owned(), address });
+        let mut routes = BTreeMap::new();
+        for route in table {
+            let mut via: Vec<_> = route.via.into_iter().filter_map(next_hop).collect();
+            via.sort();
+            if !via.is_empty() {
+                routes.entry(route.to).or_insert(via);
+            }
+        }
+        let mut former = take(&mut self.import.routes);
+        for (to, via) in &routes {
+            if former.remove(to).as_ref() != Some(via) {
+                self.tell(Fact::Route(*to), Some(Update::Route(*to, via.clone())));
+            }
+        }
+        self.import.missing.extend(former.into_keys().map(Fact::Route));
+        self.import.routes = routes;
+    }
+
+    pub(crate) fn probe(&mut self, now: Duration, probe: Probe) {
+        self.follow_mirror(now);
+        let Some(site) = &self.site else { return };
+        self.outbox.extend(self.bgp.probe(now, site, probe).map(Update::Health));
+        if self.bgp.is_trusted(now) {
+            let expired = replace(&mut self.import.expiring, take(&mut self.import.missing));
+            self.outbox.extend(expired.into_iter().map(Fact::withdrawal));
+            if !replace(&mut self.import.is_synced, true) {
+                self.outbox.push(Update::Synced);
+            }
+        }
+    }
+
+    pub(crate) fn updates(&mut self, now: Duration) -> Vec<Update> {
+        self.follow_mirror(now);
+        take(&mut self.outbox)
+    }
+
+    fn follow_mirror(&mut self, now: Duration) {
+        if self.site.is_none() {
+            return;
+        }
+        if take(&mut self.changed.next_hops) {
+            self.changed.macs.extend(&self.mirror.multihomed);
+        }
+        for (vni, vtep) in take(&mut self.changed.peers) {
+            let fact = Fact::Peer(vni, vtep);
+            let update = if self.vnis.contains(&vni) {
+                self.mirror.has_peer(vni, vtep).then_some(Update::Peer(vni, vtep))
+            } else {
+                Some(fact.withdrawal())
+            };
+            self.tell(fact, update);
+            self.bgp.note_news(now);
+        }
+        for (vni, mac) in take(&mut self.changed.unadvertised) {
+            self.export.review(vni, mac, self.mirror.side(vni, mac));
+        }
+        for (vni, mac) in take(&mut self.changed.macs) {
+            self.export.review(vni, mac, self.mirror.side(vni, mac));
+            let update = self.mac_update(vni, mac);
+            if matches!(update, Some(Update::Mac(..))) {
+                self.bgp.note_news(now);
+            }
+            self.tell(Fact::Mac(vni, mac), update);
+        }
+    }
+
+    fn mac_update(&self, vni: Vni, mac: IndividualMac) -> Option<Update> {
+        if self.mirror.side(vni, mac) == Some(Side::Local) || !self.vnis.contains(&vni) {
+            return Some(Update::MacGone(vni, mac));
+        }
+        self.mirror.remote(vni, mac).map(|remote| Update::Mac(vni, mac, remote))
+    }
+
+    /// Without an update, the fact has disappeared.
+    fn tell(&mut self, fact: Fact, update: Option<Update>) {
+        self.import.expiring.remove(&fact);
+        if let Some(update) = update {
+            self.import.missing.remove(&fact);
+            self.outbox.push(update);
+        } else {
+            self.import.missing.insert(fact);
+        }
+    }
+}

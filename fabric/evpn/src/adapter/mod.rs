@@ -1,0 +1,94 @@
+//! Keeps the mirror and the host in step, without I/O or a clock. Inputs mark what has changed; `export` turns that into requests
+//! to the kernel, and `import` into updates for the host.
+
+mod bgp;
+mod export;
+mod import;
+mod mirror;
+#[cfg(test)]
+mod tests;
+
+use std::collections::{BTreeMap, BTreeSet};
+
+use bridge_model::types::Vni;
+use fabric::{Event, Site, Update};
+
+pub(crate) use self::bgp::{Neighbor, Probe};
+use self::mirror::{Changed, Mirror};
+use crate::kernel::{IfIndex, Notice};
+
+#[derive(Debug, Default)]
+pub(crate) struct Adapter {
+    site: Option<Site>,
+    /// The VNIs that should have a mirror.
+    vnis: BTreeSet<Vni>,
+    mirror: Mirror,
+    changed: Changed,
+    bgp: bgp::Bgp,
+    export: export::State,
+    import: import::State,
+    problems: BTreeMap<&'static str, String>,
+    outbox: Vec<Update>,
+}
+
+impl Adapter {
+    pub(crate) fn event(&mut self, event: Event) {
+        match event {
+            Event::Site(site) => self.set_site(site),
+            Event::Mac(vni, mac) => self.export.add(vni, mac),
+            Event::MacGone(vni, mac) => self.export.remove(vni, mac),
+            Event::Synced => self.export.complete(self.mirror.local_macs()),
+        }
+    }
+
+    pub(crate) fn notice(&mut self, notice: Notice) {
+        match notice {
+            Notice::New(object) => self.mirror.insert(object, &mut self.changed),
+            Notice::Deleted(object) => self.mirror.remove(&object, &mut self.changed),
+            Notice::Routing => self.changed.routes = true,
+        }
+    }
+
+    /// A dump follows. What it lacks counts as deleted.
+    pub(crate) fn forget_kernel(&mut self) {
+        std::mem::take(&mut self.mirror).touch(&mut self.changed);
+        self.changed.devices.extend(&self.vnis);
+    }
+
+    fn set_site(&mut self, site: Site) {
+        let vnis = site.bridges.values().filter_map(|bridge| bridge.vni);
+        let vnis: BTreeSet<_> = vnis.filter(|_| site.vtep.is_ipv4()).collect();
+        self.changed.devices.extend(vnis.symmetric_difference(&self.vnis));
+        self.changed.routes |= self.site.as_ref().is_none_or(|old| old.links != site.links);
+        let has_same_endpoint = |old: &Site| (old.vtep, old.udp_port) == (site.vtep, site.udp_port);
+        if !self.site.as_ref().is_some_and(has_same_endpoint) {
+            self.mirror.touch(&mut self.changed);
+        }
+        let lacks_tap =
+            site.vtep != site.own_vtep && site.links.iter().all(|link| link.tap.is_none());
+        let message = || {
+            format!(
+                "FRR cannot advertise {} without a tap; set `kernel` on an underlay link of hosts/{}",
+                site.vtep, site.host
+            )
+        };
+        self.set_problem("anycast VTEP", lacks_tap.then(message));
+        (self.site, self.vnis) = (Some(site), vnis);
+    }
+
+    /// The taps that exist, with the labels of their links.
+    fn taps(&self) -> impl Iterator<Item = (IfIndex, &str)> {
+        let links = self.site.iter().flat_map(|site| &site.links);
+        links.filter_map(|link| {
+            Some((self.mirror.index_of(link.tap.as_ref()?)?, link.label.as_str()))
+        })
+    }
+
+    fn set_problem(&mut self, subject: &'static str, message: Option<String>) {
+        if self.problems.get(subject) != message.as_ref() {
+            self.problems.remove(subject);
+            self.problems.extend(message.clone().map(|message| (subject, message)));
+            self.outbox.push(Update::Problem { subject: subject.into(), message });
+        }
+    }
+}

@@ -1,0 +1,317 @@
+//! Orders of events that the lab cannot bring about at will. It tries the rest on the real kernel and FRR.
+
+use std::net::{IpAddr, Ipv4Addr};
+use std::time::Duration;
+
+use bridge_model::types::{IndividualMac, MacAddr, Vni};
+use fabric::{Bridge, Event, Health, NextHop, RemoteMac, Site, Update};
+use nix::errno::Errno;
+
+use super::bgp::{MAX_SETTLING, QUIET, STALE_TIME};
+use super::export::RETRY;
+use super::{Adapter, Neighbor, Probe};
+use crate::kernel::{
+    Device, Endpoint, Entry, FdbNextHop, GROUP, IfIndex, Link, Notice, Object, Request, Role,
+    Route, Target,
+};
+
+const BRIDGE: IfIndex = 10;
+const PORT: IfIndex = 11;
+const VXLAN: IfIndex = 12;
+const TAP: IfIndex = 2;
+const ENDPOINT: Endpoint = Endpoint { address: Ipv4Addr::new(192, 0, 2, 1), udp_port: 4789 };
+const STEP: Duration = Duration::from_millis(200);
+const SIBLING: u8 = 2;
+
+fn ip(last: u8) -> IpAddr {
+    [192, 0, 2, last].into()
+}
+
+fn vni() -> Vni {
+    Vni::new(100).unwrap()
+}
+
+fn mac() -> IndividualMac {
+    MacAddr::new([2, 0, 0, 0, 0, 1]).try_into().unwrap()
+}
+
+fn site() -> Site {
+    Site {
+        host: "gw-a".parse().unwrap(),
+        zone: "dc".parse().unwrap(),
+        vtep: ip(1),
+        own_vtep: ip(1),
+        attracts: true,
+        udp_port: ENDPOINT.udp_port,
+        host_vteps: [ip(1), ip(SIBLING)].into(),
+        links: vec![fabric::Link { label: "up0".into(), tap: Some("tap0".into()) }],
+        bridges: [("web".parse().unwrap(), Bridge { vni: Some(vni()), vlans: Vec::new() })].into(),
+    }
+}
+
+fn links() -> [Object; 4] {
+    let link = |index, role| Link {
+        index,
+        name: Device(vni(), role).to_string(),
+        group: GROUP,
+        master: (role != Role::Bridge).then_some(BRIDGE),
+        is_up: true,
+        endpoint: (role == Role::Vxlan).then_some(ENDPOINT),
+    };
+    let tap = Link { index: TAP, name: "tap0".into(), ..Link::default() };
+    [link(BRIDGE, Role::Bridge), link(PORT, Role::Port), link(VXLAN, Role::Vxlan), tap]
+        .map(Object::Link)
+}
+
+fn bridged(index: IfIndex) -> Object {
+    Object::Entry(index, Entry::Bridged { mac: mac(), is_sticky: false })
+}
+
+fn behind(vtep: u8) -> [Object; 2] {
+    [bridged(VXLAN), Object::Entry(VXLAN, Entry::Tunnelled(mac(), Target::Vtep(ip(vtep))))]
+}
+
+fn peer(vtep: u8) -> Object {
+    Object::Entry(VXLAN, Entry::Flood(ip(vtep)))
+}
+
+fn placed(vteps: &[u8], ips: &[u8]) -> Update {
+    let [vteps, ips] = [vteps, ips].map(|list| list.iter().copied().map(ip).collect());
+    Update::Mac(vni(), mac(), RemoteMac { vteps, ips })
+}
+
+fn leaf() -> Neighbor {
+    Neighbor { address: Some(ip(254)), received: 1, sent: 1 }
+}
+
+#[derive(Default)]
+struct Rig {
+    adapter: Adapter,
+    now: Duration,
+}
+
+impl Rig {
+    /// Beside the devices of an earlier run.
+    fn restarted() -> Self {
+        let mut rig = Self::default();
+        rig.add(links());
+        assert_eq!(rig.requests(), []);
+        assert_eq!(rig.event(Event::Site(site())), []);
+        rig
+    }
+
+    fn up() -> Self {
+        let mut rig = Self::restarted();
+        rig.event(Event::Synced);
+        assert_eq!(rig.well_for(QUIET), []);
+        assert_eq!(rig.well_for(STEP), [Update::Health(Health::Up), Update::Synced]);
+        rig
+    }
+
+    fn requests(&mut self) -> Vec<Request> {
+        self.adapter.requests(self.now)
+    }
+
+    fn updates(&mut self) -> Vec<Update> {
+        self.adapter.updates(self.now)
+    }
+
+    fn event(&mut self, event: Event) -> Vec<Request> {
+        self.adapter.event(event);
+        self.requests()
+    }
+
+    fn add(&mut self, objects: impl IntoIterator<Item = Object>) -> Vec<Update> {
+        objects.into_iter().map(Notice::New).for_each(|notice| self.adapter.notice(notice));
+        self.updates()
+    }
+
+    fn delete(&mut self, objects: impl IntoIterator<Item = Object>) -> Vec<Update> {
+        objects.into_iter().map(Notice::Deleted).for_each(|notice| self.adapter.notice(notice));
+        self.updates()
+    }
+
+    fn probe(&mut self, probe: Probe) -> Vec<Update> {
+        self.now += STEP;
+        self.adapter.probe(self.now, probe);
+        self.updates()
+    }
+
+    fn well_for(&mut self, time: Duration) -> Vec<Update> {
+        (0..time.as_millis() / STEP.as_millis())
+            .flat_map(|_| self.probe(Ok(vec![leaf()])))
+            .collect()
+    }
+}
+
+#[test]
+fn a_withdrawal_is_told_after_two_good_probes() {
+    let mut rig = Rig::up();
+    assert_eq!(rig.add([peer(9)]), [Update::Peer(vni(), ip(9))]);
+    assert_eq!(rig.delete([peer(9)]), []);
+    assert_eq!(rig.well_for(STEP), []);
+    assert_eq!(rig.well_for(STEP), [Update::PeerGone(vni(), ip(9))]);
+}
+
+#[test]
+fn a_restart_of_frr_removes_only_what_does_not_return() {
+    let mut rig = Rig::up();
+    rig.add([peer(8), peer(9)]);
+    rig.delete([peer(8), peer(9)]);
+    rig.well_for(STEP);
+    assert_eq!(rig.probe(Err("gone".into())), [Update::Health(Health::Down("gone".into()))]);
+    assert!(matches!(
+        rig.well_for(QUIET + STALE_TIME)[..],
+        [Update::Health(Health::Down(_)), Update::Health(Health::Up)]
+    ));
+    rig.add([peer(8)]);
+    assert_eq!(rig.well_for(2 * STEP), [Update::PeerGone(vni(), ip(9))]);
+}
+
+#[test]
+fn a_session_counts_only_if_it_tells_the_fabric_of_this_host() {
+    for useless in
+        [Neighbor { address: Some(ip(SIBLING)), ..leaf() }, Neighbor { sent: 0, ..leaf() }]
+    {
+        assert_eq!(Rig::up().probe(Ok(vec![useless, leaf()])), []);
+        assert!(matches!(
+            Rig::up().probe(Ok(vec![useless]))[..],
+            [Update::Health(Health::Down(_))]
+        ));
+    }
+}
+
+#[test]
+fn a_fabric_that_is_never_quiet_is_synced_in_the_end() {
+    let mut rig = Rig::restarted();
+    (0..1000).find(|&received| {
+        rig.probe(Ok(vec![Neighbor { received, ..leaf() }])).contains(&Update::Synced)
+    });
+    assert_eq!(rig.now, STEP + MAX_SETTLING);
+}
+
+#[test]
+fn a_mac_that_moves_away_is_taken_back_only_when_it_is_seen_again() {
+    let mut rig = Rig::up();
+    let advertise = [Request::Advertise(vni(), PORT, mac())];
+    assert_eq!(rig.event(Event::Mac(vni(), mac())), advertise);
+    rig.add([bridged(PORT)]);
+    assert_eq!(rig.add(behind(9)), [placed(&[9], &[])]);
+    assert_eq!(rig.requests(), []);
+    assert_eq!(rig.event(Event::Mac(vni(), mac())), advertise);
+    assert_eq!(rig.add([bridged(PORT)]), [Update::MacGone(vni(), mac())]);
+}
+
+#[test]
+fn a_local_mac_is_advertised_again_when_a_stale_route_of_another_host_goes() {
+    let mut rig = Rig::up();
+    rig.event(Event::Mac(vni(), mac()));
+    rig.add(behind(SIBLING));
+    assert_eq!(rig.requests(), []);
+    rig.delete(behind(SIBLING));
+    assert_eq!(rig.requests(), [Request::Advertise(vni(), PORT, mac())]);
+}
+
+#[test]
+fn a_local_mac_that_somebody_deletes_is_put_back_and_leaves_no_withdrawal_waiting() {
+    let mut rig = Rig::up();
+    let advertise = rig.event(Event::Mac(vni(), mac()));
+    rig.add([bridged(PORT)]);
+    rig.delete([bridged(PORT)]);
+    assert_eq!(rig.requests(), advertise);
+    assert_eq!(rig.well_for(2 * STEP), []);
+}
+
+#[test]
+fn a_sticky_mac_stays_where_it_is() {
+    let mut rig = Rig::up();
+    rig.add([Object::Entry(VXLAN, Entry::Bridged { mac: mac(), is_sticky: true })]);
+    assert_eq!(rig.event(Event::Mac(vni(), mac())), []);
+}
+
+#[test]
+fn the_macs_of_an_earlier_run_stay_until_the_host_has_told_all() {
+    let mut rig = Rig::restarted();
+    rig.add([bridged(PORT)]);
+    assert_eq!(rig.requests(), []);
+    assert_eq!(rig.event(Event::Synced), [Request::Withdraw(vni(), PORT, mac())]);
+}
+
+#[test]
+fn a_mac_follows_its_group_and_its_addresses() {
+    let mut rig = Rig::up();
+    let member = |last: u8| Object::NextHop(last.into(), FdbNextHop::Vtep(ip(last)));
+    let address = |owner| Object::Entry(BRIDGE, Entry::Neighbor(ip(77), owner));
+    assert_eq!(
+        rig.add([bridged(VXLAN), Object::Entry(VXLAN, Entry::Tunnelled(mac(), Target::Group(1)))]),
+        []
+    );
+    assert_eq!(
+        rig.add([member(8), member(9), Object::NextHop(1, FdbNextHop::Group(vec![9, 8]))]),
+        [placed(&[8, 9], &[])]
+    );
+    assert_eq!(rig.delete([member(8)]), [placed(&[9], &[])]);
+    assert_eq!(rig.add([address(Some(mac()))]), [placed(&[9], &[77])]);
+    assert_eq!(rig.delete([address(None)]), [placed(&[9], &[])]);
+}
+
+#[test]
+fn a_dump_makes_up_for_lost_notifications() {
+    let mut rig = Rig::up();
+    rig.event(Event::Mac(vni(), mac()));
+    rig.add([peer(8), bridged(PORT)]);
+    rig.adapter.forget_kernel();
+    assert_eq!(rig.add(links().into_iter().chain([peer(9)])), [Update::Peer(vni(), ip(9))]);
+    assert_eq!(rig.requests(), [Request::Advertise(vni(), PORT, mac())]);
+    assert!(rig.well_for(2 * STEP).contains(&Update::PeerGone(vni(), ip(8))));
+}
+
+#[test]
+fn a_foreign_device_with_a_mirrors_name_is_reported_and_left_alone() {
+    let mut rig = Rig::default();
+    let foreign = || [Object::Link(Link { index: 5, name: "slbr100".into(), ..Link::default() })];
+    rig.add(links().into_iter().skip(1).chain(foreign()));
+    let create = Request::Create(Device(vni(), Role::Bridge), ENDPOINT);
+    assert_eq!(rig.event(Event::Site(site())), [create]);
+    rig.adapter.refused(rig.now, create, Errno::EEXIST);
+    assert!(matches!(
+        rig.add(links().into_iter().skip(1))[..],
+        [Update::Problem { message: Some(_), .. }]
+    ));
+    assert_eq!(rig.requests(), []);
+    rig.now += RETRY;
+    assert_eq!(rig.requests(), [create]);
+    let without = Site { bridges: [].into(), ..site() };
+    assert_eq!(
+        rig.event(Event::Site(without)),
+        [Role::Vxlan, Role::Port].map(|role| Request::Delete(Device(vni(), role)))
+    );
+}
+
+#[test]
+fn the_tap_has_the_anycast_address_while_the_host_attracts() {
+    let mut rig = Rig::up();
+    let shared = |attracts| Event::Site(Site { own_vtep: ip(3), attracts, ..site() });
+    assert_eq!(rig.event(shared(true)), [Request::AddAnycast(TAP, ENDPOINT.address)]);
+    rig.add([Object::Anycast(TAP, ENDPOINT.address)]);
+    assert_eq!(rig.event(shared(false)), [Request::DeleteAnycast(TAP, ENDPOINT.address)]);
+}
+
+#[test]
+fn the_best_route_over_a_tap_is_told_once() {
+    let mut rig = Rig::up();
+    let to = "0.0.0.0/0".parse().unwrap();
+    let table = [(30, TAP), (10, 99), (20, TAP)].map(|(metric, index): (u8, _)| Route {
+        to,
+        metric: metric.into(),
+        via: vec![(index, ip(metric))],
+    });
+    for table in [table.to_vec(), table.to_vec(), Vec::new()] {
+        rig.adapter.set_routes(rig.now, table);
+    }
+    assert_eq!(
+        rig.updates(),
+        [Update::Route(to, vec![NextHop { link: "up0".into(), address: ip(20) }])]
+    );
+    assert_eq!(rig.well_for(2 * STEP), [Update::Route(to, Vec::new())]);
+}

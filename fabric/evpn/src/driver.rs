@@ -1,0 +1,101 @@
+//! Connects the adapter to the host, the kernel, FRR and the clock.
+
+use std::convert::Infallible;
+use std::io;
+use std::path::PathBuf;
+use std::time::Duration;
+
+use fabric::Session;
+use tokio::io::Interest;
+use tokio::io::unix::AsyncFd;
+use tokio::sync::mpsc::{self, Receiver};
+use tokio::time::{Instant, sleep};
+
+use crate::adapter::{Adapter, Probe};
+use crate::kernel::{Notice, Object, Request};
+use crate::netlink::{Backlog, Client, Monitor};
+use crate::vty;
+
+/// Lets the notifications of one change gather, and other work run between two turns.
+const PAUSE: Duration = Duration::from_millis(1);
+/// A dump can skip entries while others change, so such a dump is repeated: after this time, and then ever more rarely.
+const FIRST_REREAD: Duration = Duration::from_secs(5);
+
+/// Keeps the mirror and the host in step. `run_dir` is the folder of FRR's vty sockets.
+///
+/// The mirror outlives this future, so that FRR withdraws nothing; the next run adopts it.
+pub async fn run(session: Session, run_dir: PathBuf) -> io::Result<Infallible> {
+    let (sender, probes) = mpsc::channel(1);
+    tokio::select! {
+        never = vty::watch(&run_dir, sender) => match never {},
+        Err(error) = drive(&session, probes) => Err(io::Error::new(error.kind(), format!("netlink: {error}"))),
+    }
+}
+
+/// Removes what [`run`] has left in the kernel, whereupon FRR withdraws this host's routes.
+pub fn remove_mirror() -> io::Result<()> {
+    let mut client = Client::open()?;
+    let (mut requests, mut has_devices) = (Vec::new(), false);
+    client.objects(|notice| match notice {
+        Notice::New(Object::Anycast(tap, address)) => {
+            requests.push(Request::DeleteAnycast(tap, address));
+        }
+        Notice::New(Object::Link(link)) => has_devices |= link.device().is_some(),
+        _ => {}
+    })?;
+    requests.extend(has_devices.then_some(Request::DeleteAll));
+    client.execute(&requests)?.first().map_or(Ok(()), |(_, errno)| Err((*errno).into()))
+}
+
+async fn drive(session: &Session, mut probes: Receiver<Probe>) -> io::Result<Infallible> {
+    let started = Instant::now();
+    let mut adapter = Adapter::default();
+    let mut client = Client::open()?;
+    let mut reread_after = FIRST_REREAD;
+    loop {
+        // A new socket, since what waits in the old one is older than the dump.
+        #[expect(
+            deprecated,
+            reason = "sound, as `Monitor` owns its descriptor; the successor is unsafe"
+        )]
+        let mut monitor = AsyncFd::with_interest(Monitor::open()?, Interest::READABLE)?;
+        adapter.forget_kernel();
+        client.objects(|notice| adapter.notice(notice))?;
+        let mut reread_at = None;
+        let mut backlog = monitor.get_mut().read(|notice| {
+            reread_at.get_or_insert_with(|| started.elapsed() + reread_after);
+            adapter.notice(notice);
+        })?;
+        while backlog != Backlog::Overrun && reread_at.is_none_or(|at| started.elapsed() < at) {
+            // Requests are planned only when the effects of the earlier ones are known.
+            if backlog == Backlog::Empty {
+                if adapter.needs_routes(started.elapsed()) {
+                    adapter.set_routes(started.elapsed(), client.routes()?);
+                }
+                for (request, errno) in client.execute(&adapter.requests(started.elapsed()))? {
+                    adapter.refused(started.elapsed(), request, errno);
+                }
+            }
+            session.send(adapter.updates(started.elapsed()));
+            tokio::select! {
+                events = session.events() => events.into_iter().for_each(|event| adapter.event(event)),
+                Some(probe) = probes.recv() => adapter.probe(started.elapsed(), probe),
+                ready = monitor.readable() => {
+                    ready?.clear_ready();
+                    sleep(PAUSE).await;
+                }
+                () = sleep(PAUSE), if backlog == Backlog::More || adapter.has_work() => {}
+            }
+            backlog = monitor.get_mut().read(|notice| adapter.notice(notice))?;
+        }
+        if backlog == Backlog::Overrun {
+            tracing::warn!(
+                "the kernel has dropped netlink notifications; reading the EVPN mirror again"
+            );
+            reread_after = FIRST_REREAD;
+            sleep(PAUSE).await;
+        } else {
+            reread_after *= 2;
+        }
+    }
+}

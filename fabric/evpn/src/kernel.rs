@@ -1,0 +1,176 @@
+//! What the kernel tells us and what we ask of it, apart from the encoding.
+
+use std::fmt;
+use std::net::{IpAddr, Ipv4Addr};
+
+use bridge_model::types::{IndividualMac, Vni};
+use ipnet::IpNet;
+
+/// The device group of all mirrors ("SL"). A device outside it is never changed.
+pub(crate) const GROUP: u32 = 0x534c;
+/// Marks the anycast address as ours.
+pub(crate) const ANYCAST_LABEL: &str = "sluice-anycast";
+
+pub(crate) type IfIndex = u32;
+
+/// A device's part in a mirror.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Role {
+    Bridge,
+    /// Holds the local MACs.
+    Port,
+    /// Holds the peers and the remote MACs.
+    Vxlan,
+}
+
+impl Role {
+    /// In the order of setting up: FRR advertises a VNI as soon as its VXLAN device is up.
+    pub(crate) const ALL: [Self; 3] = [Self::Bridge, Self::Port, Self::Vxlan];
+
+    const fn prefix(self) -> &'static str {
+        match self {
+            Self::Bridge => "slbr",
+            Self::Port => "slpt",
+            Self::Vxlan => "slvx",
+        }
+    }
+}
+
+/// A device of a mirror. It is displayed as its name in the kernel.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) struct Device(pub Vni, pub Role);
+
+impl fmt::Display for Device {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{}{}", self.1.prefix(), self.0)
+    }
+}
+
+/// The local end of a VXLAN device, whose address FRR advertises as the next hop.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Endpoint {
+    pub address: Ipv4Addr,
+    pub udp_port: u16,
+}
+
+/// Any network device.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub(crate) struct Link {
+    pub index: IfIndex,
+    pub name: String,
+    pub group: u32,
+    pub master: Option<IfIndex>,
+    pub is_up: bool,
+    pub endpoint: Option<Endpoint>,
+}
+
+impl Link {
+    pub(crate) fn device(&self) -> Option<Device> {
+        let named = |role: Role| {
+            let vni = self.name.strip_prefix(role.prefix())?.parse().ok()?;
+            Some(Device(Vni::new(vni).ok()?, role))
+        };
+        Role::ALL.into_iter().find_map(named).filter(|_| self.group == GROUP)
+    }
+}
+
+/// Where a VXLAN device sends the frames for a MAC.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Target {
+    Vtep(IpAddr),
+    /// A next-hop group: the VTEPs of a multihomed segment.
+    Group(u32),
+}
+
+/// An entry of an FDB or of a neighbour table.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Entry {
+    /// In the flood list of a VXLAN device, from a route of type 3.
+    Flood(IpAddr),
+    /// In the bridge's FDB. This alone says whether a MAC is local or remote.
+    Bridged { mac: IndividualMac, is_sticky: bool },
+    /// In the VXLAN device's FDB. FRR leaves it there when the MAC moves to us.
+    Tunnelled(IndividualMac, Target),
+    /// From a MAC/IP route. An entry that is being deleted has no MAC.
+    Neighbor(IpAddr, Option<IndividualMac>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum FdbNextHop {
+    Vtep(IpAddr),
+    Group(Vec<u32>),
+}
+
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Object {
+    Link(Link),
+    Entry(IfIndex, Entry),
+    NextHop(u32, FdbNextHop),
+    Anycast(IfIndex, Ipv4Addr),
+}
+
+/// A notification, or an item of a dump.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) enum Notice {
+    New(Object),
+    Deleted(Object),
+    /// Routes may have changed. They are read whole, since the kernel removes some without a notification.
+    Routing,
+}
+
+/// A route that a routing daemon has put into the main table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(crate) struct Route {
+    pub to: IpNet,
+    pub metric: u32,
+    pub via: Vec<(IfIndex, IpAddr)>,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Request {
+    Create(Device, Endpoint),
+    /// Makes a device silent, puts it into this bridge unless it is the bridge, and sets it up.
+    Enable(Device, IfIndex),
+    Delete(Device),
+    DeleteAll,
+    Advertise(Vni, IfIndex, IndividualMac),
+    Withdraw(Vni, IfIndex, IndividualMac),
+    AddAnycast(IfIndex, Ipv4Addr),
+    DeleteAnycast(IfIndex, Ipv4Addr),
+}
+
+impl Request {
+    pub(crate) const fn vni(self) -> Option<Vni> {
+        match self {
+            Self::Create(device, _) | Self::Enable(device, _) | Self::Delete(device) => {
+                Some(device.0)
+            }
+            Self::Advertise(vni, ..) | Self::Withdraw(vni, ..) => Some(vni),
+            Self::DeleteAll | Self::AddAnycast(..) | Self::DeleteAnycast(..) => None,
+        }
+    }
+
+    pub(crate) const fn is_removal(self) -> bool {
+        matches!(
+            self,
+            Self::Delete(_) | Self::DeleteAll | Self::Withdraw(..) | Self::DeleteAnycast(..)
+        )
+    }
+}
+
+impl fmt::Display for Request {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Create(device, _) => write!(f, "create {device}"),
+            Self::Enable(device, _) => write!(f, "set {device} up"),
+            Self::Delete(device) => write!(f, "delete {device}"),
+            Self::DeleteAll => write!(f, "delete the devices of group {GROUP}"),
+            Self::Advertise(vni, _, mac) => write!(f, "add {mac} to {}", Device(*vni, Role::Port)),
+            Self::Withdraw(vni, _, mac) => {
+                write!(f, "delete {mac} from {}", Device(*vni, Role::Port))
+            }
+            Self::AddAnycast(_, address) => write!(f, "add the address {address}"),
+            Self::DeleteAnycast(_, address) => write!(f, "delete the address {address}"),
+        }
+    }
+}

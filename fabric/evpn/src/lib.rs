@@ -1,0 +1,27 @@
+//! BGP EVPN through a stock FRR.
+//!
+//! FRR speaks EVPN for the kernel's bridges. So each VNI gets a *mirror* in the kernel, which carries no frame: a bridge with a
+//! VXLAN device and one more port. FRR advertises the MACs that we put on that port, and writes what it receives into the FDB of
+//! the VXLAN device.
+//!
+//! `adapter` decides, and does no I/O. `driver` connects it to the session, to `netlink` and to FRR's `vty` sockets.
+
+mod adapter;
+mod driver;
+mod kernel;
+mod netlink;
+mod vty;
+
+pub use driver::{remove_mirror, run};
+
+/// Gives `bytes` to every parser of this crate, and counts what they understand. For fuzzing.
+#[doc(hidden)]
+pub fn parse_all(bytes: &[u8]) -> usize {
+    let is_understood = |(kind, payload)| {
+        netlink::decode::notice(kind, payload).is_some()
+            || netlink::decode::route(payload).is_some()
+    };
+    let messages = netlink::decode::messages(bytes);
+    messages.filter(|message| is_understood((message.message_type(), message.payload()))).count()
+        + vty::neighbors(bytes).map_or(0, |neighbors| neighbors.len())
+}

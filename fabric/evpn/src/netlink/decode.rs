@@ -1,0 +1,186 @@
+//! Reads rtnetlink messages. What is malformed or of no concern to us yields `None`.
+
+use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
+
+use bridge_model::types::MacAddr;
+use ipnet::IpNet;
+use netlink_packet_core::{NLA_HEADER_SIZE, NetlinkBuffer, NlasIterator, parse_ip};
+
+use super::uapi;
+use crate::kernel::{
+    ANYCAST_LABEL, Endpoint, Entry, FdbNextHop, IfIndex, Link, Notice, Object, Route, Target,
+};
+
+/// The messages of a datagram.
+pub(crate) fn messages(mut datagram: &[u8]) -> impl Iterator<Item = NetlinkBuffer<&[u8]>> {
+    std::iter::from_fn(move || {
+        let message = NetlinkBuffer::new_checked(datagram).ok()?;
+        datagram =
+            datagram.get((message.length() as usize).next_multiple_of(4)..).unwrap_or_default();
+        Some(message)
+    })
+}
+
+pub(crate) fn notice(kind: u16, payload: &[u8]) -> Option<Notice> {
+    match kind {
+        libc::RTM_NEWLINK => link(payload).map(Notice::New),
+        libc::RTM_DELLINK => link(payload).map(Notice::Deleted),
+        libc::RTM_NEWNEIGH => entry(payload).map(Notice::New),
+        libc::RTM_DELNEIGH => entry(payload).map(Notice::Deleted),
+        libc::RTM_NEWADDR => anycast(payload).map(Notice::New),
+        libc::RTM_DELADDR => Some(anycast(payload).map_or(Notice::Routing, Notice::Deleted)),
+        uapi::RTM_NEWNEXTHOP => Some(next_hop(payload).map_or(Notice::Routing, Notice::New)),
+        uapi::RTM_DELNEXTHOP => Some(next_hop(payload).map_or(Notice::Routing, Notice::Deleted)),
+        libc::RTM_NEWROUTE | libc::RTM_DELROUTE => route(payload).map(|_| Notice::Routing),
+        _ => None,
+    }
+}
+
+#[derive(Clone, Copy)]
+struct Attributes<'a>(&'a [u8]);
+
+impl<'a> Attributes<'a> {
+    /// A header of `N` bytes, and the attributes behind it.
+    fn behind<const N: usize>(payload: &'a [u8]) -> Option<([u8; N], Self)> {
+        payload.split_first_chunk().map(|(header, rest)| (*header, Self(rest)))
+    }
+
+    fn get(self, kind: u16) -> Option<&'a [u8]> {
+        let found =
+            NlasIterator::new(self.0).map_while(Result::ok).find(|one| one.kind() == kind)?;
+        let end = usize::from(found.length());
+        found.into_inner().get(NLA_HEADER_SIZE..end)
+    }
+
+    fn array<const N: usize>(self, kind: u16) -> Option<[u8; N]> {
+        self.get(kind)?.try_into().ok()
+    }
+
+    fn number(self, kind: u16) -> Option<u32> {
+        self.array(kind).map(u32::from_ne_bytes)
+    }
+
+    fn address(self, kind: u16) -> Option<IpAddr> {
+        parse_ip(self.get(kind)?).ok()
+    }
+
+    fn text(self, kind: u16) -> Option<&'a str> {
+        str::from_utf8(self.get(kind)?.strip_suffix(&[0])?).ok()
+    }
+}
+
+fn number_at(bytes: &[u8], offset: usize) -> Option<u32> {
+    bytes.get(offset..)?.first_chunk().copied().map(u32::from_ne_bytes)
+}
+
+fn link(payload: &[u8]) -> Option<Object> {
+    let (header @ [family, ..], attributes) =
+        Attributes::behind::<{ uapi::IFINFOMSG_LEN }>(payload)?;
+    // With `AF_BRIDGE` it is about a bridge port, whose device outlives it.
+    if family != uapi::AF_UNSPEC {
+        return None;
+    }
+    Some(Object::Link(Link {
+        index: number_at(&header, 4)?,
+        name: attributes.text(libc::IFLA_IFNAME)?.to_owned(),
+        group: attributes.number(libc::IFLA_GROUP)?,
+        master: attributes.number(libc::IFLA_MASTER),
+        is_up: number_at(&header, 8)? & uapi::IFF_UP != 0,
+        endpoint: attributes.get(libc::IFLA_LINKINFO).map(Attributes).and_then(endpoint),
+    }))
+}
+
+fn endpoint(info: Attributes<'_>) -> Option<Endpoint> {
+    info.text(libc::IFLA_INFO_KIND).filter(|kind| *kind == "vxlan")?;
+    let data = Attributes(info.get(libc::IFLA_INFO_DATA)?);
+    Some(Endpoint {
+        address: data.array::<4>(uapi::IFLA_VXLAN_LOCAL)?.into(),
+        udp_port: u16::from_be_bytes(data.array(uapi::IFLA_VXLAN_PORT)?),
+    })
+}
+
+fn entry(payload: &[u8]) -> Option<Object> {
+    let (header @ [family, .., state_0, state_1, flags, _], attributes) =
+        Attributes::behind::<{ uapi::NDMSG_LEN }>(payload)?;
+    let octets = attributes.array(libc::NDA_LLADDR);
+    let mac = octets.and_then(|octets| MacAddr::new(octets).try_into().ok());
+    let destination = attributes.address(libc::NDA_DST);
+    let entry = if family != uapi::AF_BRIDGE {
+        Entry::Neighbor(destination?, mac.filter(|_| flags & uapi::NTF_EXT_LEARNED != 0))
+    } else if attributes.get(uapi::NDA_MASTER).is_some() {
+        // A permanent entry is a port's own address. One with a VLAN is the kernel's copy for the default VLAN.
+        let is_permanent = u16::from_ne_bytes([state_0, state_1]) & libc::NUD_PERMANENT != 0;
+        if is_permanent || attributes.get(libc::NDA_VLAN).is_some() {
+            return None;
+        }
+        Entry::Bridged { mac: mac?, is_sticky: flags & uapi::NTF_STICKY != 0 }
+    } else if octets == Some([0; 6]) {
+        Entry::Flood(destination?)
+    } else {
+        let group = attributes.number(uapi::NDA_NH_ID).map(Target::Group);
+        Entry::Tunnelled(mac?, group.or(destination.map(Target::Vtep))?)
+    };
+    Some(Object::Entry(number_at(&header, 4)?, entry))
+}
+
+fn anycast(payload: &[u8]) -> Option<Object> {
+    let (header, attributes) = Attributes::behind::<{ uapi::IFADDRMSG_LEN }>(payload)?;
+    attributes.text(libc::IFA_LABEL).filter(|label| *label == ANYCAST_LABEL)?;
+    Some(Object::Anycast(number_at(&header, 4)?, attributes.array::<4>(libc::IFA_LOCAL)?.into()))
+}
+
+fn next_hop(payload: &[u8]) -> Option<Object> {
+    let (_, attributes) = Attributes::behind::<{ uapi::NHMSG_LEN }>(payload)?;
+    attributes.get(uapi::NHA_FDB)?;
+    let next_hop = if let Some(vtep) = attributes.address(uapi::NHA_GATEWAY) {
+        FdbNextHop::Vtep(vtep)
+    } else {
+        let members = attributes.get(uapi::NHA_GROUP)?.chunks(uapi::NEXTHOP_GRP_LEN);
+        FdbNextHop::Group(members.filter_map(|member| number_at(member, 0)).collect())
+    };
+    Some(Object::NextHop(attributes.number(uapi::NHA_ID)?, next_hop))
+}
+
+pub(crate) fn route(payload: &[u8]) -> Option<Route> {
+    let (header @ [family, prefix_len, source_len, _, table, protocol, ..], attributes) =
+        Attributes::behind::<{ uapi::RTMSG_LEN }>(payload)?;
+    let is_learned =
+        protocol > libc::RTPROT_STATIC && !matches!(protocol, uapi::RTPROT_RA | uapi::RTPROT_DHCP);
+    let is_cached = number_at(&header, 8)? & uapi::RTM_F_CLONED != 0;
+    if !is_learned || is_cached || table != libc::RT_TABLE_MAIN || source_len != 0 {
+        return None;
+    }
+    let default = match family {
+        uapi::AF_INET => Ipv4Addr::UNSPECIFIED.into(),
+        uapi::AF_INET6 => Ipv6Addr::UNSPECIFIED.into(),
+        _ => return None,
+    };
+    Some(Route {
+        to: IpNet::new(attributes.address(libc::RTA_DST).unwrap_or(default), prefix_len).ok()?,
+        metric: attributes.number(libc::RTA_PRIORITY).unwrap_or(0),
+        via: match attributes.get(libc::RTA_MULTIPATH) {
+            Some(paths) => multipath(paths)?,
+            None => attributes.number(libc::RTA_OIF).zip(router(attributes)).into_iter().collect(),
+        },
+    })
+}
+
+fn multipath(mut paths: &[u8]) -> Option<Vec<(IfIndex, IpAddr)>> {
+    let mut via = Vec::new();
+    while let Some(len) = paths.first_chunk() {
+        let (path, rest) = paths.split_at_checked(u16::from_ne_bytes(*len).into())?;
+        let (header @ [_, _, flags, ..], attributes) =
+            Attributes::behind::<{ uapi::RTNEXTHOP_LEN }>(path)?;
+        if flags & uapi::RTNH_F_DEAD == 0 {
+            via.extend(number_at(&header, 4).zip(router(attributes)));
+        }
+        paths = rest;
+    }
+    Some(via)
+}
+
+fn router(attributes: Attributes<'_>) -> Option<IpAddr> {
+    // A router of the other IP version follows two bytes with its address family.
+    let other_version = || parse_ip(attributes.get(uapi::RTA_VIA)?.get(2..)?).ok();
+    attributes.address(libc::RTA_GATEWAY).or_else(other_version)
+}

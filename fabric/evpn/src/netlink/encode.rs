@@ -1,0 +1,159 @@
+//! Writes rtnetlink messages.
+
+use std::net::Ipv4Addr;
+
+use bridge_model::types::IndividualMac;
+use netlink_packet_core::{
+    DefaultNla, Emitable, NLM_F_CREATE, NLM_F_DUMP, NLM_F_EXCL, NLM_F_REPLACE, NLM_F_REQUEST,
+    NetlinkHeader,
+};
+
+use super::uapi;
+use crate::kernel::{ANYCAST_LABEL, Device, Endpoint, GROUP, IfIndex, Request, Role};
+
+/// The messages of a request. An error will bear `sequence`.
+pub(super) fn request(request: Request, sequence: u32) -> Vec<u8> {
+    let one = |kind, flags, payload: Vec<u8>| message(kind, flags, sequence, &payload);
+    let upsert = NLM_F_CREATE | NLM_F_REPLACE;
+    match request {
+        Request::Create(device, endpoint) => {
+            one(libc::RTM_NEWLINK, NLM_F_CREATE | NLM_F_EXCL, create(device, endpoint))
+        }
+        Request::Enable(device, bridge) => enable(device, bridge)
+            .into_iter()
+            .flat_map(|step| one(libc::RTM_NEWLINK, 0, step))
+            .collect(),
+        Request::Delete(device) => one(libc::RTM_DELLINK, 0, link(0, &[name(device)])),
+        Request::DeleteAll => {
+            one(libc::RTM_DELLINK, 0, link(0, &[number(libc::IFLA_GROUP, GROUP)]))
+        }
+        Request::Advertise(_, port, mac) => one(libc::RTM_NEWNEIGH, upsert, entry(port, mac)),
+        Request::Withdraw(_, port, mac) => one(libc::RTM_DELNEIGH, 0, entry(port, mac)),
+        Request::AddAnycast(tap, address) => {
+            one(libc::RTM_NEWADDR, NLM_F_CREATE | NLM_F_EXCL, anycast(tap, address))
+        }
+        Request::DeleteAnycast(tap, address) => one(libc::RTM_DELADDR, 0, anycast(tap, address)),
+    }
+}
+
+/// Asks for a whole table.
+pub(super) fn dump(kind: u16, family: u8, header_len: usize) -> Vec<u8> {
+    let mut header = vec![family];
+    header.resize(header_len, 0);
+    message(kind, NLM_F_DUMP, 0, &header)
+}
+
+fn message(kind: u16, flags: u16, sequence: u32, payload: &[u8]) -> Vec<u8> {
+    let mut header = NetlinkHeader::default();
+    header.length = u32::try_from(header.buffer_len() + payload.len()).unwrap_or(u32::MAX);
+    header.message_type = kind;
+    header.flags = NLM_F_REQUEST | flags;
+    header.sequence_number = sequence;
+    [&emitted(&header), payload].concat()
+}
+
+fn create(device @ Device(vni, role): Device, endpoint: Endpoint) -> Vec<u8> {
+    // One queue in place of one for each CPU.
+    let common = [
+        number(libc::IFLA_GROUP, GROUP),
+        number(libc::IFLA_NUM_TX_QUEUES, 1),
+        number(libc::IFLA_NUM_RX_QUEUES, 1),
+    ];
+    let mut attributes = common.to_vec();
+    let (kind, data) = match role {
+        Role::Bridge => {
+            // Otherwise it would follow the ports' addresses, and each change flushes the neighbour table.
+            let [_, a, b, c] = vni.get().to_be_bytes();
+            attributes.push(bytes(libc::IFLA_ADDRESS, &[2, b'S', b'L', a, b, c]));
+            ("bridge", vec![bytes(uapi::IFLA_BR_MCAST_SNOOPING, &[0])])
+        }
+        // More kernels have veth than dummy. The far end stays down.
+        Role::Port => {
+            let peer = [&common[..], &[text(libc::IFLA_IFNAME, &format!("{device}p"))]].concat();
+            ("veth", vec![bytes(uapi::VETH_INFO_PEER, &link(0, &peer))])
+        }
+        Role::Vxlan => {
+            let data = vec![
+                number(uapi::IFLA_VXLAN_ID, vni.get()),
+                bytes(uapi::IFLA_VXLAN_LOCAL, &endpoint.address.octets()),
+                bytes(uapi::IFLA_VXLAN_PORT, &endpoint.udp_port.to_be_bytes()),
+                bytes(uapi::IFLA_VXLAN_LEARNING, &[0]),
+            ];
+            ("vxlan", data)
+        }
+    };
+    let info = [text(libc::IFLA_INFO_KIND, kind), nested(libc::IFLA_INFO_DATA, &data)];
+    attributes.extend([name(device), nested(libc::IFLA_LINKINFO, &info)]);
+    link(0, &attributes)
+}
+
+/// Within one message, the kernel would take these steps in the wrong order.
+fn enable(device: Device, bridge: IfIndex) -> Vec<Vec<u8>> {
+    // Without a link-local address, IPv6 has nothing to say. The sysctl that disables it is read-only in the packaged unit.
+    let mode = bytes(uapi::IFLA_INET6_ADDR_GEN_MODE, &[uapi::IN6_ADDR_GEN_MODE_NONE]);
+    let silent = nested(libc::IFLA_AF_SPEC, &[nested(uapi::AF_INET6.into(), &[mode])]);
+    let mut steps = vec![link(0, &[name(device), silent])];
+    let mut last = vec![name(device)];
+    if device.1 != Role::Bridge {
+        steps.push(link(0, &[name(device), number(libc::IFLA_MASTER, bridge)]));
+        let port = nested(libc::IFLA_INFO_SLAVE_DATA, &[bytes(uapi::IFLA_BRPORT_LEARNING, &[0])]);
+        last.push(nested(libc::IFLA_LINKINFO, &[port]));
+    }
+    steps.push(link(uapi::IFF_UP, &last));
+    steps
+}
+
+/// An `ifinfomsg` that sets `flags` and leaves the others.
+fn link(flags: u32, attributes: &[DefaultNla]) -> Vec<u8> {
+    [&[0; 8][..], &flags.to_ne_bytes(), &flags.to_ne_bytes(), &emitted(&attributes)].concat()
+}
+
+/// An `ndmsg` for an entry that does not age, and that FRR may move.
+fn entry(port: IfIndex, mac: IndividualMac) -> Vec<u8> {
+    [
+        &[uapi::AF_BRIDGE, 0, 0, 0][..],
+        &port.to_ne_bytes(),
+        &libc::NUD_REACHABLE.to_ne_bytes(),
+        &[uapi::NTF_MASTER | uapi::NTF_EXT_LEARNED, 0],
+        &emitted(&bytes(libc::NDA_LLADDR, &mac.get().octets())),
+    ]
+    .concat()
+}
+
+/// An `ifaddrmsg` for a /32.
+fn anycast(tap: IfIndex, address: Ipv4Addr) -> Vec<u8> {
+    let attributes =
+        [bytes(libc::IFA_LOCAL, &address.octets()), text(libc::IFA_LABEL, ANYCAST_LABEL)];
+    [
+        &[uapi::AF_INET, 32, 0, libc::RT_SCOPE_UNIVERSE][..],
+        &tap.to_ne_bytes(),
+        &emitted(&&attributes[..]),
+    ]
+    .concat()
+}
+
+fn name(device: Device) -> DefaultNla {
+    text(libc::IFLA_IFNAME, &device.to_string())
+}
+
+fn bytes(kind: u16, value: &[u8]) -> DefaultNla {
+    DefaultNla::new(kind, value.to_vec())
+}
+
+fn number(kind: u16, value: u32) -> DefaultNla {
+    bytes(kind, &value.to_ne_bytes())
+}
+
+fn text(kind: u16, value: &str) -> DefaultNla {
+    DefaultNla::new(kind, [value.as_bytes(), &[0]].concat())
+}
+
+fn nested(kind: u16, attributes: &[DefaultNla]) -> DefaultNla {
+    DefaultNla::new(kind, emitted(&attributes))
+}
+
+fn emitted(value: &impl Emitable) -> Vec<u8> {
+    let mut buffer = vec![0; value.buffer_len()];
+    value.emit(&mut buffer);
+    buffer
+}

@@ -1,0 +1,188 @@
+//! The rtnetlink sockets. The kernel does its work within our system calls, so only notifications are waited for.
+//!
+//! `netlink-packet-core` does the framing. `netlink-packet-route` has no next-hop objects, and one attribute that it cannot
+//! parse fails a whole message, so `decode` picks the few attributes that matter.
+
+pub(crate) mod decode;
+mod encode;
+mod uapi;
+
+use std::io;
+use std::os::fd::{AsRawFd, OwnedFd, RawFd};
+
+use netlink_packet_core::{NLMSG_DONE, NLMSG_ERROR};
+use nix::errno::Errno;
+use nix::sys::socket::{
+    self, AddressFamily, MsgFlags, NetlinkAddr, SockFlag, SockProtocol, SockType, sockopt,
+};
+
+use crate::kernel::{Notice, Request, Route};
+
+/// Twice the kernel's longest datagram of a dump.
+const DATAGRAM_LEN: usize = 64 << 10;
+/// Kernel memory for notifications that wait; it is taken only while they do.
+const BACKLOG_LEN: usize = 32 << 20;
+/// So few that their errors fit the default receive buffer.
+const REQUESTS_PER_DATAGRAM: usize = 32;
+const NOTICES_PER_TURN: usize = 16_384;
+
+struct Socket {
+    fd: OwnedFd,
+    buffer: Vec<u8>,
+}
+
+impl Socket {
+    fn open(groups: &[u32]) -> io::Result<Self> {
+        let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+        let fd = socket::socket(
+            AddressFamily::Netlink,
+            SockType::Raw,
+            flags,
+            SockProtocol::NetlinkRoute,
+        )?;
+        let mask = groups.iter().map(|group| 1 << (group - 1)).sum();
+        socket::bind(fd.as_raw_fd(), &NetlinkAddr::new(0, mask))?;
+        Ok(Self { fd, buffer: vec![0; DATAGRAM_LEN] })
+    }
+
+    fn send(&self, datagram: &[u8]) -> nix::Result<()> {
+        socket::send(self.fd.as_raw_fd(), datagram, MsgFlags::empty()).map(drop)
+    }
+
+    fn receive(&mut self) -> nix::Result<&[u8]> {
+        let len = socket::recv(self.fd.as_raw_fd(), &mut self.buffer, MsgFlags::MSG_TRUNC)?;
+        self.buffer.get(..len).ok_or(Errno::EMSGSIZE)
+    }
+}
+
+/// Notifications, from the moment of opening.
+pub(crate) struct Monitor(Socket);
+
+/// What is left after a turn of reading.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Backlog {
+    Empty,
+    More,
+    /// The kernel has dropped notifications.
+    Overrun,
+}
+
+impl Monitor {
+    pub(crate) fn open() -> io::Result<Self> {
+        let socket = Socket::open(&[
+            libc::RTNLGRP_LINK,
+            libc::RTNLGRP_NEIGH,
+            libc::RTNLGRP_IPV4_IFADDR,
+            libc::RTNLGRP_IPV4_ROUTE,
+            libc::RTNLGRP_IPV6_ROUTE,
+            uapi::RTNLGRP_NEXTHOP,
+        ])?;
+        // A user namespace may not exceed the system's limit.
+        socket::setsockopt(&socket.fd, sockopt::RcvBufForce, &BACKLOG_LEN)
+            .or_else(|_| socket::setsockopt(&socket.fd, sockopt::RcvBuf, &BACKLOG_LEN))?;
+        Ok(Self(socket))
+    }
+
+    pub(crate) fn read(&mut self, mut each: impl FnMut(Notice)) -> io::Result<Backlog> {
+        for _ in 0..NOTICES_PER_TURN {
+            match self.0.receive() {
+                Ok(datagram) => decode::messages(datagram)
+                    .filter_map(|message| decode::notice(message.message_type(), message.payload()))
+                    .for_each(&mut each),
+                Err(Errno::EAGAIN) => return Ok(Backlog::Empty),
+                Err(Errno::ENOBUFS) => return Ok(Backlog::Overrun),
+                Err(errno) => return Err(errno.into()),
+            }
+        }
+        Ok(Backlog::More)
+    }
+}
+
+impl AsRawFd for Monitor {
+    fn as_raw_fd(&self) -> RawFd {
+        self.0.fd.as_raw_fd()
+    }
+}
+
+/// Requests and dumps.
+pub(crate) struct Client(Socket);
+
+impl Client {
+    pub(crate) fn open() -> io::Result<Self> {
+        Socket::open(&[]).map(Self)
+    }
+
+    /// Returns the requests that the kernel has refused.
+    pub(crate) fn execute(&mut self, requests: &[Request]) -> io::Result<Vec<(Request, Errno)>> {
+        let mut refused = Vec::new();
+        for batch in requests.chunks(REQUESTS_PER_DATAGRAM) {
+            let messages: Vec<_> =
+                batch.iter().zip(0..).map(|(request, at)| encode::request(*request, at)).collect();
+            self.0.send(&messages.concat())?;
+            loop {
+                let datagram = match self.0.receive() {
+                    Err(Errno::EAGAIN) => break,
+                    other => other?,
+                };
+                refused.extend(decode::messages(datagram).filter_map(|message| {
+                    let request = *batch.get(message.sequence_number() as usize)?;
+                    let errno = outcome(message.payload()).err()?;
+                    (!is_harmless(request, errno)).then_some((request, errno))
+                }));
+            }
+        }
+        Ok(refused)
+    }
+
+    /// Reads everything but routes, devices first.
+    pub(crate) fn objects(&mut self, mut each: impl FnMut(Notice)) -> io::Result<()> {
+        for (table, family, header_len) in [
+            (libc::RTM_GETLINK, uapi::AF_UNSPEC, uapi::IFINFOMSG_LEN),
+            (libc::RTM_GETADDR, uapi::AF_INET, uapi::IFADDRMSG_LEN),
+            (uapi::RTM_GETNEXTHOP, uapi::AF_UNSPEC, uapi::NHMSG_LEN),
+            (libc::RTM_GETNEIGH, uapi::AF_BRIDGE, uapi::NDMSG_LEN),
+            (libc::RTM_GETNEIGH, uapi::AF_UNSPEC, uapi::NDMSG_LEN),
+        ] {
+            self.dump(&encode::dump(table, family, header_len), |kind, payload| {
+                decode::notice(kind, payload).into_iter().for_each(&mut each);
+            })?;
+        }
+        Ok(())
+    }
+
+    pub(crate) fn routes(&mut self) -> io::Result<Vec<Route>> {
+        let mut routes = Vec::new();
+        let request = encode::dump(libc::RTM_GETROUTE, uapi::AF_UNSPEC, uapi::RTMSG_LEN);
+        self.dump(&request, |_, payload| routes.extend(decode::route(payload)))?;
+        Ok(routes)
+    }
+
+    fn dump(&mut self, request: &[u8], mut each: impl FnMut(u16, &[u8])) -> nix::Result<()> {
+        self.0.send(request)?;
+        loop {
+            for message in decode::messages(self.0.receive()?) {
+                match message.message_type() {
+                    NLMSG_DONE | NLMSG_ERROR => return outcome(message.payload()),
+                    kind => each(kind, message.payload()),
+                }
+            }
+        }
+    }
+}
+
+/// The code that `NLMSG_DONE` and `NLMSG_ERROR` begin with.
+fn outcome(payload: &[u8]) -> nix::Result<()> {
+    match payload.first_chunk().copied().map(i32::from_ne_bytes) {
+        Some(code @ ..0) => Err(Errno::from_raw(code.saturating_neg())),
+        _ => Ok(()),
+    }
+}
+
+fn is_harmless(request: Request, errno: Errno) -> bool {
+    match errno {
+        Errno::ENOENT | Errno::ENODEV | Errno::EADDRNOTAVAIL => request.is_removal(),
+        // A kernel without IPv6 needs no silencing.
+        Errno::EAFNOSUPPORT => matches!(request, Request::Enable(..)),
+        _ => false,
+    }
+}

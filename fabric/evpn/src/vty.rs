@@ -1,0 +1,94 @@
+//! Asks FRR about its BGP sessions, on the sockets that `vtysh` uses. It stays in view mode, which can change nothing.
+
+use std::convert::Infallible;
+use std::io;
+use std::path::{Path, PathBuf};
+use std::time::Duration;
+
+use serde_json::Value;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::UnixStream;
+use tokio::sync::mpsc::Sender;
+use tokio::time::{sleep, timeout};
+
+use crate::adapter::{Neighbor, Probe};
+
+const INTERVAL: Duration = Duration::from_millis(200);
+/// The hold time of FRR's profile `datacenter`. A busy bgpd keeps its sessions, and a hung one has lost them by then.
+const PATIENCE: Duration = Duration::from_secs(9);
+const MAX_ANSWER_LEN: usize = 16 << 20;
+
+/// Reports at every interval, and at once when a daemon exits.
+pub(crate) async fn watch(run_dir: &Path, probes: Sender<Probe>) -> Infallible {
+    loop {
+        let Err(fault) = follow(run_dir, &probes).await;
+        // The receiver ends together with this future.
+        let _ = probes.send(Err(fault)).await;
+        sleep(INTERVAL).await;
+    }
+}
+
+async fn follow(run_dir: &Path, probes: &Sender<Probe>) -> Result<Infallible, String> {
+    let mut zebra = Vty::connect(run_dir, "zebra").await?;
+    let mut bgpd = Vty::connect(run_dir, "bgpd").await?;
+    loop {
+        let answer = timeout(PATIENCE, bgpd.ask(b"show bgp l2vpn evpn summary json\0")).await;
+        let answer = answer.unwrap_or_else(|elapsed| Err(elapsed.into()));
+        let answer = answer.map_err(|error| fault(&bgpd.path, &error))?;
+        // Without a BGP instance, some versions answer in plain text.
+        let _ = probes.send(Ok(neighbors(&answer).unwrap_or_default())).await;
+        tokio::select! {
+            biased;
+            _ = zebra.stream.read_u8() => return Err("FRR's zebra has exited; start FRR".into()),
+            _ = bgpd.stream.read_u8() => return Err("FRR's bgpd has exited; start FRR".into()),
+            () = sleep(INTERVAL) => {}
+        }
+    }
+}
+
+struct Vty {
+    path: PathBuf,
+    stream: UnixStream,
+}
+
+impl Vty {
+    async fn connect(run_dir: &Path, daemon: &str) -> Result<Self, String> {
+        let path = run_dir.join(daemon).with_extension("vty");
+        let stream = UnixStream::connect(&path).await.map_err(|error| fault(&path, &error))?;
+        Ok(Self { path, stream })
+    }
+
+    async fn ask(&mut self, command: &[u8]) -> io::Result<Vec<u8>> {
+        self.stream.write_all(command).await?;
+        let mut answer = Vec::new();
+        while answer.len() < MAX_ANSWER_LEN {
+            if self.stream.read_buf(&mut answer).await? == 0 {
+                return Err(io::ErrorKind::UnexpectedEof.into());
+            }
+            if let [text @ .., 0, 0, 0, _status] = &answer[..] {
+                return Ok(text.to_vec());
+            }
+        }
+        Err(io::Error::other("the answer does not end"))
+    }
+}
+
+fn fault(path: &Path, error: &io::Error) -> String {
+    format!(
+        "FRR does not answer on {}: {error}; start it with bgpd=yes in /etc/frr/daemons, or set evpn.run_dir in the node file",
+        path.display()
+    )
+}
+
+/// The established sessions in the summary of an address family.
+pub(crate) fn neighbors(summary: &[u8]) -> Option<Vec<Neighbor>> {
+    let summary: Value = serde_json::from_slice(summary).ok()?;
+    let peers =
+        summary["peers"].as_object()?.iter().filter(|(_, peer)| peer["state"] == "Established");
+    let neighbors = peers.map(|(name, peer)| Neighbor {
+        address: name.parse().ok(),
+        received: peer["pfxRcd"].as_u64().unwrap_or(0),
+        sent: peer["pfxSnt"].as_u64().unwrap_or(0),
+    });
+    Some(neighbors.collect())
+}

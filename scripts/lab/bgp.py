@@ -1,0 +1,91 @@
+"""BGP speakers that are not ours: FRR with a configuration file, and GoBGP."""
+
+import json
+import pathlib
+import shutil
+import subprocess
+
+from .fabric import Leg
+from .netns import PATIENCE, Lab, LabError, run, run_ahead, wait_until
+
+ASN = 65000
+
+
+class Router:
+    """FRR in a namespace, started and configured as its service does it."""
+
+    def __init__(self, lab: Lab, namespace: str, name: str, daemons: tuple[str, ...] = ("zebra", "bfdd", "bgpd")) -> None:
+        self._lab, self.namespace, self._names = lab, namespace, daemons
+        # FRR's user may not enter the run's folder.
+        self.folder = pathlib.Path(f"{lab.folder}-frr-{name}")
+        self.folder.mkdir()
+        shutil.chown(self.folder, "frr", "frr")
+        lab.on_close(lambda: shutil.rmtree(self.folder, ignore_errors=True))
+        (self.folder / "vtysh.conf").touch()
+        self.daemons: dict[str, subprocess.Popen[bytes]] = {}
+
+    def configure(self, configuration: str) -> None:
+        (self.folder / "frr.conf").write_text(configuration)
+        self.start()
+
+    def start(self) -> None:
+        """Starts the daemons that do not run, and loads the configuration. A line that FRR refuses is an error."""
+        for name in self._names:
+            if name not in self.daemons:
+                self._spawn(name)
+        self._vtysh("-f", str(self.folder / "frr.conf"))
+
+    def _spawn(self, name: str) -> None:
+        vty, log = self.folder / f"{name}.vty", self.folder / f"{name}.log"
+        vty.unlink(missing_ok=True)
+        # zebra's buffer is that of Debian's /etc/frr/daemons.
+        own = {"zebra": ("-s", "90000000"), "bfdd": ("--bfdctl", f"{self.folder}/bfdd.sock")}.get(name, ())
+        with log.open("ab") as output:
+            self.daemons[name] = self._lab.spawn(
+                self.namespace, f"/usr/lib/frr/{name}", *own, "-f", "/dev/null", "-P", 0, "--vty_socket", self.folder,
+                "-z", self.folder / "zserv.api", "-i", self.folder / f"{name}.pid", "--log", "stdout",
+                stdout=output, stderr=output)
+        run_ahead(self.daemons[name].pid)
+        if not wait_until(vty.exists, PATIENCE):
+            raise LabError(f"{name} did not start: {log.read_text()[-2000:]}")
+
+    def kill(self, name: str) -> None:
+        daemon = self.daemons.pop(name)
+        daemon.kill()
+        daemon.wait(PATIENCE)
+
+    def stop(self) -> None:
+        while self.daemons:
+            _, daemon = self.daemons.popitem()
+            daemon.terminate()
+            daemon.wait(PATIENCE)
+
+    def tell(self, *commands: str) -> str:
+        return self._vtysh(*(word for command in commands for word in ("-c", command)))
+
+    def _vtysh(self, *arguments: str) -> str:
+        return str(run("vtysh", "--vty_socket", self.folder, "--config_dir", self.folder, *arguments, timeout=300).stdout)
+
+
+class GoBgp:
+    """An EVPN neighbour of its leg's router. It shows routes as a second implementation reads them, and makes up any route."""
+
+    def __init__(self, lab: Lab, leg: Leg) -> None:
+        self._lab, self._namespace = lab, leg.namespace
+        file = pathlib.Path(lab.path("gobgpd.json"))
+        file.write_text(json.dumps({
+            "global": {"config": {"as": ASN, "router-id": leg.v4}},
+            "neighbors": [{"config": {"neighbor-address": leg.router4, "peer-as": ASN},
+                           "timers": {"config": {"connect-retry": 1}},
+                           "afi-safis": [{"config": {"afi-safi-name": "l2vpn-evpn"}}]}]}))
+        lab.spawn(leg.namespace, "gobgpd", "-t", "json", "-f", file, "--api-hosts", "127.0.0.1:50051", "--pprof-disable",
+                  stdout=subprocess.DEVNULL)
+        if not wait_until(lambda: lab.execute(leg.namespace, "gobgp", "neighbor", check=False).returncode == 0, PATIENCE, 0.2):
+            raise LabError("gobgpd did not start")
+
+    def rib(self, command: str) -> str:
+        return str(self._lab.execute(self._namespace, "gobgp", "global", "rib", "-a", "evpn", *command.split()).stdout)
+
+    def routes(self, next_hop: str) -> list[str]:
+        """The lines of its table that have this next hop."""
+        return [line for line in self.rib("").splitlines() if next_hop in line.split()]

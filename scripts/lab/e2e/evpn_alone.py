@@ -1,0 +1,177 @@
+"""One gateway with the privileges of its unit, on unnumbered eBGP. GoBGP makes up routes, and FRR and the mirror come to harm."""
+
+import contextlib
+import json
+import os
+import pathlib
+import re
+import shlex
+import signal
+from unittest import mock
+
+from .. import numbered
+from ..bgp import ASN, GoBgp
+from ..capture import Port
+from ..fabric import Fabric, add_address
+from ..gateway import Gateway
+from ..netns import PATIENCE, Lab, inside, wait_until, write_sysctl
+from ..report import Report
+from .evpn_pair import add_frr, expect, is_up, remote_macs, start_leaf, wait_up
+from .pair import FABRIC_MTU, VNI
+
+_UNIT = pathlib.Path(__file__).parents[3] / "packaging" / "sluiced.service"
+_VTEP = "10.254.0.1"
+_LEAVES = ["10.255.20.8", "10.255.20.9"]
+_ESI = "esi ARBITRARY 11:22:33:44:55:66:77:88:99"
+_LOCAL, _SINGLE, _MULTIHOMED = 1, 2, 3
+_SITE = {
+    "hosts": [{"name": "gw-a", "vtep": _VTEP,
+               "underlay": [{"interface": "up0", "addresses": f"{_VTEP}/32", "kernel": "tap0"}]}],
+    "tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": ["gw-a"], "controlPlane": "evpn"}],
+    "bridges": [{"name": "web", "vni": VNI, "neighborSuppression": True}],
+    "accessPorts": [{"name": "vm", "bridge": "web", "host": "gw-a", "interface": "guest"}],
+}
+
+
+def _confined(lab: Lab, frr_folder: pathlib.Path) -> str:
+    """A program that runs the daemon without root and with the unit's capabilities. Sysctls and FRR's folder are read-only."""
+    names = " ".join(re.findall(r"^AmbientCapabilities=(.*)", _UNIT.read_text(), re.MULTILINE)).lower().split()
+    capabilities = ",".join(["-all", *(name.replace("cap_", "+") for name in names)])
+    lines = [["mount", "-o", "bind,ro", path, path] for path in ("/proc/sys", str(frr_folder))]
+    lines += [["export", f"RUNTIME_DIRECTORY={lab.folder}"],
+              ["exec", "setpriv", "--reuid=nobody", "--regid=nogroup", "--clear-groups", "--no-new-privs", "--pdeathsig=keep",
+               "--securebits=+no_setuid_fixup",
+               *(f"--{kind}={capabilities}" for kind in ("inh-caps", "ambient-caps", "bounding-set")),
+               os.environ["SLUICED"]]]
+    # `ip netns exec` gives it a mount namespace of its own.
+    program = pathlib.Path(lab.path("confined"))
+    program.write_text("#!/bin/sh -e\n" + "\n".join(map(shlex.join, lines)) + ' "$@"\n')
+    program.chmod(0o700)
+    return str(program)
+
+
+class Scene:
+    def __init__(self, report: Report, lab: Lab) -> None:
+        self.report, self.lab = report, lab
+        fabric, self.space, self.vm = Fabric(lab, mtu=FABRIC_MTU), lab.namespace("gw-a"), lab.namespace("vm")
+        fabric.attach("gw-a", 1, self.space, capture=False)
+        lab.veth((self.space, "guest"), (self.vm, "eth0"))
+        with inside(self.space):
+            write_sysctl("net/ipv6/conf/default/disable_ipv6", 0)
+        self.far = fabric.kernel_host("gobgp", 20, capture=False)
+        for address in _LEAVES:
+            add_address(self.far.namespace, self.far.device, f"{address}/24")
+        self.gobgp = GoBgp(lab, self.far)
+        start_leaf(fabric).tell(
+            "configure", f"router bgp {ASN}", "neighbor gw-a interface v6only remote-as external", "address-family ipv4 unicast",
+            "redistribute connected", "exit", "address-family l2vpn evpn", "neighbor gw-a activate")
+        self.gateway = Gateway(lab, self.space, {"up0": {"kind": "af_packet", "mtu": FABRIC_MTU}, "guest": {"kind": "af_packet"}})
+        self.frr = add_frr(self.gateway)
+
+    def shell(self, command: str) -> str:
+        return str(self.lab.execute(self.space, "sh", "-ec", command).stdout)
+
+    def route(self, command: str, vtep: str, vni: int = VNI) -> None:
+        self.gobgp.rib(f"{command} rd {vtep}:{vni} rt {ASN}:{vni} encap vxlan nexthop {vtep}")
+
+    def sent_to(self, station: int) -> list[str]:
+        """The VTEPs that get a frame for a station."""
+        with contextlib.closing(Port(self.vm, "eth0")) as vm, contextlib.closing(Port(self.far.namespace, "up0")) as far:
+            frame = numbered.frame(_LOCAL, 0, None, station)
+            vm.send(frame)
+
+            def seen() -> list[str]:
+                return sorted(".".join(map(str, one.raw[30:34])) for one in far.recorder.since() if one.raw[50:] == frame)
+            wait_until(seen, 3)
+            wait_until(lambda: len(seen()) > 1, 0.2)
+            return seen()
+
+    def is_advertised(self) -> bool:
+        return any(numbered.address(_LOCAL) in route for route in self.gobgp.routes(_VTEP))
+
+    def start(self) -> None:
+        self.shell(f"ip link add theirs type vxlan id {VNI} dstport 4789")
+        self.gateway.start(json.dumps(_SITE))
+        for claim, text in (("a missing FRR", "FRR does not answer"),
+                            ("a VNI that the kernel uses already", f"cannot create slvx{VNI}")):
+            told = wait_until(lambda text=text: text in self.gateway.said("status"), PATIENCE, 0.2)
+            self.report.check(f"{claim} is a condition", told, self.gateway.said("status"))
+        self.shell("ip link delete theirs")
+        self.frr.configure(self.gateway.cli("fabric", "frr", "--asn", "65001", "--external", "--neighbor", "tap0").stdout)
+        wait_up(self.gateway)
+        addresses = self.shell("ip -o address show group 21324")
+        self.report.check("the mirror's devices have no addresses", not addresses, addresses)
+
+    def routes(self) -> None:
+        report, gateway, (first, second) = self.report, self.gateway, _LEAVES
+        single, multihomed = numbered.address(_SINGLE), numbered.address(_MULTIHOMED)
+        per_segment = f"a-d {_ESI} etag 4294967295 label 0"
+        for vtep in _LEAVES:
+            self.route(f"add multicast {vtep} etag 0 pmsi ingress-repl {VNI} {vtep}", vtep)
+            self.route(f"add {per_segment} esi-label 0", vtep)
+            self.route(f"add a-d {_ESI} etag 0 label {VNI}", vtep)
+        self.route("add macadv 02:00:00:00:00:99 0.0.0.0 etag 0 label 99", first, 99)
+        self.route(f"add macadv {multihomed} 0.0.0.0 {_ESI} etag 0 label {VNI}", first)
+        addresses = ("10.0.10.7", "fd00::7")
+        for address in addresses:
+            self.route(f"add macadv {single} {address} etag 0 label {VNI}", second)
+        expect(report, "MACs arrive, one behind two leaves, none of an unknown VNI",
+               lambda: remote_macs(gateway), {single: [second], multihomed: _LEAVES})
+        expect(report, "unknown unicast goes to both peers, by a link-local next hop", lambda: self.sent_to(99), _LEAVES)
+        expect(report, "a MAC that has never sent a frame is not flooded", lambda: self.sent_to(_SINGLE), [second])
+        expect(report, "MAC/IP routes feed suppression",
+               lambda: all(address in gateway.said("suppression", "show") for address in addresses), True)
+        [used] = self.sent_to(_MULTIHOMED)
+        self.route(f"del {per_segment}", used)
+        expect(report, "when a leaf leaves the segment, the other gets the frames",
+               lambda: self.sent_to(_MULTIHOMED), [vtep for vtep in _LEAVES if vtep != used])
+        expect(report, "GoBGP has the local MAC", self.is_advertised, True)
+
+    def restarts(self) -> None:
+        report, gateway, single = self.report, self.gateway, numbered.address(_SINGLE)
+        self.frr.stop()
+        expect(report, "FRR stops, which the gateway notices", lambda: is_up(gateway), False)
+        report.check("it goes on sending to peers and MACs", (self.sent_to(99), self.sent_to(_SINGLE)) == (_LEAVES, _LEAVES[1:]))
+        self.route(f"del macadv {numbered.address(_MULTIHOMED)} 0.0.0.0 {_ESI} etag 0 label {VNI}", _LEAVES[0])
+        self.frr.start()
+        wait_up(gateway)
+        expect(report, "FRR is back: what was withdrawn meanwhile goes", lambda: list(remote_macs(gateway)), [single])
+        expect(report, "and the local MAC is advertised again", self.is_advertised, True)
+
+        indexes = "cat /sys/class/net/sl*/ifindex"
+        before = self.shell(indexes)
+        gateway.kill()
+        gateway.restart()
+        wait_up(gateway)
+        expect(report, "a new daemon forwards again", lambda: self.sent_to(_SINGLE), _LEAVES[1:])
+        report.check("with the mirror of the old one", self.shell(indexes) == before)
+
+    def overrun(self) -> None:
+        """More notifications than the socket holds, and behind them the loss of a device."""
+        self.gateway.daemon.send_signal(signal.SIGSTOP)
+        churn = "".join(f"neighbour replace 192.0.2.1 dev guest lladdr 02:00:00:00:00:0{turn % 2}\n" for turn in range(120_000))
+        self.lab.execute(self.space, "ip", "-batch", "-", input=f"{churn}link delete slpt{VNI}\n")
+        self.gateway.daemon.send_signal(signal.SIGCONT)
+        expect(self.report, "a netlink overrun is noticed",
+               lambda: "dropped netlink notifications" in self.gateway.log(1000), True)
+        expect(self.report, "a device that was deleted unseen is back with its MAC",
+               lambda: f"{numbered.address(_LOCAL)} dev slpt{VNI}" in self.shell("bridge fdb"), True)
+        expect(self.report, "and frames go where they did", lambda: self.sent_to(_SINGLE), _LEAVES[1:])
+
+    def turn_off(self) -> None:
+        expect(self.report, "GoBGP still has the local MAC", self.is_advertised, True)
+        self.gateway.cli("set", "tunnelZones/dc", "controlPlane=none")
+        expect(self.report, "without the key, the mirror and its routes go",
+               lambda: (self.shell("ip link show group 21324"), self.gobgp.routes(_VTEP)), ("", []))
+
+
+def run(report: Report) -> None:
+    report.title("EVPN on one confined gateway")
+    with Lab() as lab:
+        scene = Scene(report, lab)
+        with mock.patch.dict(os.environ, SLUICED=_confined(lab, scene.frr.folder)):
+            scene.start()
+            scene.routes()
+            scene.restarts()
+            scene.overrun()
+            scene.turn_off()

@@ -1,0 +1,11 @@
+"""EVPN in mode `mlag`, with one VTEP for both gateways."""
+
+from ..report import Report
+from .evpn_anycast import as_one_vtep
+from .evpn_pair import EvpnBond
+
+
+def run(report: Report) -> None:
+    report.title("EVPN with an anycast VTEP, mode mlag")
+    with EvpnBond(report) as pair:
+        as_one_vtep(report, pair)

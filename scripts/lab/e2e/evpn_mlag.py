@@ -1,0 +1,13 @@
+"""EVPN in mode `mlag`, each gateway with its own VTEP."""
+
+from ..report import Report
+from .evpn_pair import EvpnBond
+
+
+def run(report: Report) -> None:
+    report.title("EVPN, mode mlag")
+    with EvpnBond(report) as pair:
+        pair.follow_guide()
+        pair.reaches("a guest of hv-1", "hv-1", 11)
+        pair.reaches("it migrates", "hv-2", 11)
+        pair.fail_over()

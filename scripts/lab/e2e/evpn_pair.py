@@ -1,0 +1,120 @@
+"""The fabric of the EVPN guide, built from the guide's own blocks: a leaf, hypervisors, and FRR beside each gateway."""
+
+import pathlib
+import shlex
+from collections.abc import Callable
+from typing import Any
+
+from .. import timers
+from ..bgp import Router
+from ..fabric import Fabric, join
+from ..gateway import Gateway
+from ..netns import PATIENCE, LabError, run, wait_until
+from ..report import Report
+from .fabric_pair import FabricPair, guide_blocks
+from .pair import GATEWAYS, VNI
+from .redundancy_mlag import Bond
+
+[_TAP], [_SITE] = guide_blocks("evpn.md", "toml"), guide_blocks("evpn.md", "yaml")
+_LEAF, _HYPERVISOR = guide_blocks("evpn.md", "frr")
+PRINT, _DEVICES, CHECK, _SHARE = guide_blocks("evpn.md", "sh")
+ANYCAST = "10.255.100.1"
+
+
+def start_leaf(fabric: Fabric) -> Router:
+    leaf = Router(fabric.lab, fabric.space, "leaf")
+    leaf.configure(_LEAF.replace("interval 100", "interval 1000") if timers.FAILOVER else _LEAF)
+    return leaf
+
+
+def add_frr(gateway: Gateway) -> Router:
+    """Gives a gateway's node file the tap, and an FRR that does not run yet."""
+    router = Router(gateway.lab, gateway.namespace, gateway.name, ("zebra", "staticd", "bfdd", "bgpd"))
+    with pathlib.Path(gateway.node_file).open("a") as file:
+        file.write(f'{_TAP}[evpn]\nrun_dir = "{router.folder}"\n')
+    return router
+
+
+def type_in(gateway: Gateway, block: str) -> str:
+    """Runs a block of `sluice` commands."""
+    return "".join(gateway.cli(*shlex.split(line)[1:]).stdout for line in block.splitlines())
+
+
+def is_up(gateway: Gateway) -> bool:
+    status = gateway.json("fabric")
+    return bool(status.get("synced") and status["health"].get("state") == "STATE_UP")
+
+
+def wait_up(gateway: Gateway) -> None:
+    if not wait_until(lambda: is_up(gateway), 2 * PATIENCE, 0.3):
+        raise LabError(f"EVPN is not up on {gateway.name}: {gateway.said('fabric')}\n{gateway.log()}")
+
+
+def remote_macs(gateway: Gateway) -> dict[str, list[str]]:
+    return {entry["mac"]: entry["vteps"] for entry in gateway.json("fabric", "macs").get("macs", [])}
+
+
+def expect(report: Report, claim: str, look: Callable[[], object], wanted: object) -> None:
+    """Checks that `look` comes to return `wanted`."""
+    holds = wait_until(lambda: look() == wanted, PATIENCE, 0.2)
+    report.check(claim, holds, "" if holds else f"{look()} in place of {wanted}")
+
+
+class EvpnPair(FabricPair):
+    ROUTED = True
+
+    def __init__(self, report: Report) -> None:
+        super().__init__(report)
+        self.routers: dict[str, Router] = {}
+
+    def overlay(self) -> dict[str, Any]:
+        """The site before the guide."""
+        return {"tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": GATEWAYS}],
+                "bridges": [{"name": "web", "vni": VNI}]}
+
+    def follow_guide(self, *, shares_vtep: bool = False) -> None:
+        self.leaf = start_leaf(self.fabric)
+        routers = {name: add_frr(gateway) for name, gateway in self.gateways.items()}
+        for name in ("hv-1", "hv-2"):
+            self.add_hypervisor(name)
+        self.form()
+        first = self.gateways[GATEWAYS[0]]
+        first.apply(_SITE)
+        if timers.FAILOVER:
+            first.cli("set", "tunnelZones/dc", "bfd.interval=1s")
+        self.routers = routers
+        if shares_vtep:
+            type_in(first, _SHARE)
+        for name, router in routers.items():
+            router.configure(type_in(self.gateways[name], PRINT.replace("10.255.1.254", self.fabric.legs[name].router4)))
+        self.settle()
+
+    def add_hypervisor(self, name: str) -> None:
+        leg = self.hypervisor(name)
+        join(leg)
+        devices, configuration = (block.replace("10.255.11.", f"10.255.{leg.number}.") for block in (_DEVICES, _HYPERVISOR))
+        self.lab.execute(leg.namespace, "sh", "-ec", devices)
+        Router(self.lab, leg.namespace, name, ("zebra", "bgpd")).configure(configuration)
+
+    def vteps_at(self, hypervisor: str, mac: str) -> set[str]:
+        """Where a hypervisor's kernel sends the frames for a MAC."""
+        shown = run("bridge", "-n", self.hypervisors[hypervisor].namespace, "fdb", "show", "dev", f"vx{VNI}").stdout
+        return {row[2] for row in map(str.split, shown.splitlines()) if row[:2] == [mac, "dst"]}
+
+    def settle(self) -> bool:
+        for name in self.routers:
+            wait_up(self.gateways[name])
+        return bool(super().settle())
+
+    def kill_bgpd(self, name: str) -> Callable[[], None]:
+        self.routers[name].kill("bgpd")
+        return self.routers[name].start
+
+    def fail_over(self) -> None:
+        self.watch()
+        self.report.check("numbered frames pass between the server and a guest", self.settle())
+        self.faults({"kill -9 of bgpd and a start": self.kill_bgpd})
+
+
+class EvpnBond(EvpnPair, Bond):
+    """The same in mode `mlag`."""
