@@ -52,7 +52,7 @@ impl Member {
             Limits { macs_per_peer: PEER_MACS_MAX, names_per_peer: 4, ..Limits::default() };
         let mut macs = Registry::new(ME, limits);
         macs.begin(1);
-        macs.set_peers(&[ME, PEER].into());
+        macs.add_peer(PEER, []);
         macs.set_applied(0);
         Self { now: Duration::ZERO, index: 0, state: Replicated::default(), macs }
     }
@@ -120,7 +120,9 @@ impl Member {
                 self.macs.next(self.now, PEER);
                 let wire::GossipResponse { incarnation, upto, resync, .. } = gossip;
                 self.macs.acknowledged(PEER, Receipt { incarnation, upto, resync });
-                gossip.report.into_iter().for_each(report);
+                let wire::Roster { listed, rest, .. } = gossip.roster.unwrap_or_default();
+                let relayed = listed.into_iter().chain(rest).filter_map(|entry| entry.report);
+                relayed.chain(gossip.report).for_each(report);
             }
             _ => {}
         }

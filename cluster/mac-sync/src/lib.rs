@@ -12,6 +12,8 @@
 //!   Macs --> receive: a set for each member, checked by its digest
 //! ```
 //!
+//! A member gets only the MACs of the bridges that are [shared](Registry::share) with it.
+//!
 //! What every member announces is kept, not only the winner: when the winner's announcement ends, the
 //! next one is at hand, and the set of each member can be compared with its digest.
 //!
@@ -24,6 +26,7 @@ mod names;
 mod own;
 mod receive;
 mod records;
+mod scope;
 mod send;
 #[cfg(test)]
 mod tests;
@@ -145,6 +148,8 @@ pub struct Registry {
     peers: BTreeMap<NodeId, Peer>,
     /// Messages that were made, for whomever.
     messages: u64,
+    /// Full sets that have become due, and changes of scope.
+    restarts: u64,
     /// MACs that were taken in, from all members.
     of_peers: u64,
     /// The highest epoch that can be; `None`: nobody has said.
@@ -163,6 +168,7 @@ impl Registry {
             own: Own::new(limits.moves_per_second),
             peers: BTreeMap::new(),
             messages: 0,
+            restarts: 0,
             of_peers: 0,
             last_epoch: None,
         }
@@ -183,7 +189,9 @@ impl Registry {
     /// versions are not compared with those that it gave before. Its own MACs stay, and so do the
     /// numbers of domains and ports. To be followed by [`Registry::begin`].
     pub fn set_node(&mut self, node: NodeId) {
-        self.set_peers(&BTreeSet::new());
+        while let Some((_, peer)) = self.peers.pop_first() {
+            self.forget_owner(peer.owner);
+        }
         self.records.set_node(node);
         self.last_epoch = None;
         self.own.start_over((&self.names, &mut self.records));
@@ -215,6 +223,7 @@ impl Registry {
         for peer in self.peers.values_mut() {
             peer.outbound.restart();
         }
+        self.restarts += 1;
     }
 
     /// This host has applied the log up to here. What others announce under an epoch that is far beyond
@@ -224,25 +233,49 @@ impl Registry {
         self.last_epoch = Some(self.last_epoch.map_or(epoch, |last| last.max(epoch)));
     }
 
-    /// Exactly these members exist. What others had announced is void.
-    pub fn set_peers(&mut self, peers: &BTreeSet<NodeId>) {
-        let gone: Vec<NodeId> =
-            self.peers.keys().filter(|node| !peers.contains(node)).copied().collect();
-        for node in gone {
-            if let Some(peer) = self.peers.remove(&node) {
-                self.forget_owner(peer.owner);
-            }
+    /// Exchanges MACs with a member from now on, and shares these bridges with it.
+    pub fn add_peer<'a>(&mut self, node: NodeId, bridges: impl IntoIterator<Item = &'a Name>) {
+        if node != self.node()
+            && !self.peers.contains_key(&node)
+            && let Some(owner) = self.records.add_owner(node)
+        {
+            let (outbound, inbound) = (Outbound::new(), Inbound::default());
+            self.peers.insert(node, Peer { owner, outbound, inbound });
+            self.restarts += 1;
         }
-        for node in peers {
-            if *node == self.node() || self.peers.contains_key(node) {
-                continue;
-            }
-            if let Some(owner) = self.records.add_owner(*node) {
-                let (outbound, inbound) = (Outbound::new(), Inbound::default());
-                self.peers.insert(*node, Peer { owner, outbound, inbound });
-            }
+        for bridge in bridges {
+            self.share(node, bridge);
         }
-        self.bury();
+    }
+
+    /// Ends the exchange with a member. What it has announced is void.
+    pub fn remove_peer(&mut self, node: NodeId) {
+        if let Some(peer) = self.peers.remove(&node) {
+            self.forget_owner(peer.owner);
+            self.bury();
+        }
+    }
+
+    /// A peer gets the MACs of a bridge. If there are any already, that takes a full set.
+    pub fn share(&mut self, peer: NodeId, bridge: &Name) {
+        let Some(peer) = self.peers.get_mut(&peer) else { return };
+        let bridge = self.names.bridge(bridge);
+        if peer.outbound.scope.add(bridge) && self.own.tally([bridge]).count > 0 {
+            peer.outbound.restart();
+            self.restarts += 1;
+        }
+    }
+
+    /// A peer loses the MACs of a bridge, within seconds.
+    pub fn unshare(&mut self, now: Duration, peer: NodeId, bridge: &Name) {
+        let Some(peer) = self.peers.get_mut(&peer) else { return };
+        peer.outbound.scope.remove_later(now, self.names.bridge(bridge));
+        self.restarts += 1;
+    }
+
+    /// Changes whenever [`Registry::next`] or [`Registry::due`] may have something new for an idle peer.
+    pub fn generation(&self) -> u64 {
+        self.own.index + self.restarts
     }
 
     /// A MAC was learned behind a port of this host, or has moved there.
@@ -352,7 +385,7 @@ impl Registry {
         }
     }
 
-    /// How many MACs a host announces, as far as this one knows.
+    /// How many MACs a host announces to this one; of this host itself, to anyone.
     pub fn announced(&self, owner: NodeId) -> u64 {
         if owner == self.node() {
             return self.own.count;

@@ -29,11 +29,14 @@ fn fingerprint_of(text: &str, number: u64) -> u64 {
     fold(octets ^ SECOND, FIRST)
 }
 
-/// Domains and ports by number; numbers are never taken back.
+/// Domains, bridges and ports by number; numbers are never taken back.
 #[derive(Debug, Default)]
 pub(super) struct Names {
     domains: Vec<(MacDomain, u64)>,
     domain_ids: BTreeMap<MacDomain, u32>,
+    /// By domain.
+    bridges: Vec<u32>,
+    bridge_ids: BTreeMap<Name, u32>,
     ports: Vec<(Name, u64)>,
     port_ids: BTreeMap<Name, u32>,
 }
@@ -51,7 +54,18 @@ impl Names {
         let vid = domain.payload_vid.map_or(0, |vid| u64::from(vid.get()));
         self.domains.push((domain.clone(), fingerprint_of(domain.bridge.as_str(), vid)));
         self.domain_ids.insert(domain.clone(), id);
+        let bridge = self.bridge(&domain.bridge);
+        self.bridges.push(bridge);
         DomainId(id)
+    }
+
+    pub(super) fn bridge(&mut self, bridge: &Name) -> u32 {
+        let next = number(self.bridge_ids.len());
+        *self.bridge_ids.entry(bridge.clone()).or_insert(next)
+    }
+
+    pub(super) fn bridge_of(&self, domain: u32) -> u32 {
+        self.bridges.get(domain as usize).copied().unwrap_or_default()
     }
 
     /// The number of a domain that has one.

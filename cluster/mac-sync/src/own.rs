@@ -38,6 +38,13 @@ impl PortLog {
     }
 }
 
+/// The size of a set of announcements, and the exclusive or of their fingerprints.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Tally {
+    pub(super) count: u64,
+    pub(super) digest: u64,
+}
+
 /// What this host announces.
 #[derive(Debug, Default)]
 pub(super) struct Own {
@@ -50,7 +57,8 @@ pub(super) struct Own {
     /// Announcements that wait for the next second, with the number of the change.
     pub(super) held: VecDeque<(Duration, u64, u32)>,
     pub(super) count: u64,
-    pub(super) digest: u64,
+    /// By bridge.
+    tallies: Vec<Tally>,
     /// The highest sequence of this incarnation that was forgotten.
     forgotten: u64,
     moves_per_second: u32,
@@ -100,8 +108,25 @@ impl Own {
 
     fn count(&mut self, names: &Names, records: &Records, id: u32, is_there: bool) {
         let said = records.announcement(id);
-        self.digest ^= print_of(names, records.key_of(said), said);
-        self.count = if is_there { self.count + 1 } else { self.count.saturating_sub(1) };
+        let key = records.key_of(said);
+        let bridge = names.bridge_of(key.domain()) as usize;
+        if self.tallies.len() <= bridge {
+            self.tallies.resize(bridge + 1, Tally::default());
+        }
+        let tally = &mut self.tallies[bridge];
+        tally.digest ^= print_of(names, key, said);
+        for count in [&mut tally.count, &mut self.count] {
+            *count = if is_there { *count + 1 } else { count.saturating_sub(1) };
+        }
+    }
+
+    /// Of what it announces in these bridges.
+    pub(super) fn tally(&self, bridges: impl IntoIterator<Item = u32>) -> Tally {
+        let tallies = bridges.into_iter().filter_map(|bridge| self.tallies.get(bridge as usize));
+        tallies.fold(Tally::default(), |sum, one| Tally {
+            count: sum.count + one.count,
+            digest: sum.digest ^ one.digest,
+        })
     }
 
     pub(super) fn learned(
@@ -306,7 +331,8 @@ impl Own {
     pub(super) fn begin(&mut self, (names, records): (&Names, &mut Records), incarnation: u64) {
         self.incarnation = self.incarnation.max(incarnation);
         self.forgotten = 0;
-        (self.count, self.digest) = (0, 0);
+        self.count = 0;
+        self.tallies.clear();
         self.logs.clear();
         self.tombstones.clear();
         self.held.clear();

@@ -34,6 +34,11 @@ pub(super) struct Inbound {
 }
 
 impl Inbound {
+    /// No message was taken in yet.
+    pub(super) fn is_blank(&self) -> bool {
+        self.incarnation == 0
+    }
+
     fn receipt(&self, resync: bool) -> Receipt {
         Receipt { incarnation: self.incarnation, upto: self.have, resync }
     }
@@ -64,6 +69,7 @@ impl Registry {
         if macs.incarnation > inbound.incarnation {
             // It has restarted and knows nothing, or has told us for the first time.
             peer.outbound.restart();
+            self.restarts += 1;
             (inbound.incarnation, inbound.have, inbound.filling) = (macs.incarnation, 0, false);
         }
         if macs.after != 0 && (inbound.have == 0 || macs.after > inbound.have) {
@@ -73,6 +79,10 @@ impl Registry {
         // Late, or twice.
         if macs.upto <= inbound.have {
             return inbound.receipt(false);
+        }
+        if macs.wants_full {
+            peer.outbound.restart();
+            self.restarts += 1;
         }
         if macs.after == 0 {
             inbound.mark += 1;

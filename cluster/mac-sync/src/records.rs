@@ -202,8 +202,11 @@ impl Records {
         }
     }
 
-    /// A number for one more owner; the numbers of members are never used again, nor are these.
+    /// The number of an owner, which it keeps when it stops being a peer for a while.
     pub(super) fn add_owner(&mut self, node: NodeId) -> Option<u16> {
+        if let Some(known) = self.owners.iter().position(|owner| *owner == node) {
+            return u16::try_from(known).ok();
+        }
         let slot = u16::try_from(self.owners.len()).ok().filter(|slot| *slot != NOBODY)?;
         self.owners.push(node);
         Some(slot)

@@ -7,8 +7,9 @@ use bridge_model::replicated::NodeId;
 use proto::cluster::Macs;
 use proto::cluster::macs::Group;
 
-use super::own::{Own, PORT_GONE};
+use super::own::{Own, PORT_GONE, Tally};
 use super::records::{LIVE, Records, TOLD};
+use super::scope::Scope;
 use super::{Receipt, Registry};
 
 /// A member that is up to date is asked this often whether it really is.
@@ -33,6 +34,9 @@ struct Flight {
 /// How far one member is.
 #[derive(Debug, Default)]
 pub(super) struct Outbound {
+    pub(super) scope: Scope,
+    /// A bridge has left the scope, perhaps before its last withdrawals arrived. The digest will tell.
+    is_in_doubt: bool,
     pub(super) wants_full: bool,
     /// A full set is under way: what was withdrawn before this change need not be said.
     full_from: Option<u64>,
@@ -62,6 +66,16 @@ impl Outbound {
         self.cursors.get(port).copied().unwrap_or(0)
     }
 
+    fn advance(&mut self, cursors: impl IntoIterator<Item = (u32, u64)>) {
+        for (port, at) in cursors {
+            let port = port as usize;
+            if self.cursors.len() <= port {
+                self.cursors.resize(port + 1, 0);
+            }
+            self.cursors[port] = at;
+        }
+    }
+
     /// It wants to hear everything again.
     pub(super) fn restart(&mut self) {
         self.wants_full = true;
@@ -86,7 +100,7 @@ impl Outbound {
         if pause.is_some() {
             return pause;
         }
-        held.into_iter().chain(verify).min()
+        held.into_iter().chain(verify).chain(self.scope.due()).min()
     }
 
     /// The first change that it has to be told, less one.
@@ -161,11 +175,16 @@ impl Registry {
         }
         self.own.release_held(&mut self.records, now);
         let mut outbound = std::mem::take(&mut self.peers.get_mut(&peer)?.outbound);
+        let floor = outbound.floor;
         let macs = self.draft(now, &mut outbound);
-        if let Some(peer) = self.peers.get_mut(&peer) {
-            peer.outbound = outbound;
+        let has_advanced = outbound.floor != floor;
+        let peer = self.peers.get_mut(&peer)?;
+        peer.outbound = outbound;
+        let is_blank = peer.inbound.is_blank();
+        if has_advanced {
+            self.bury();
         }
-        macs
+        macs.map(|macs| Macs { wants_full: is_blank && macs.after == 0, ..macs })
     }
 
     fn draft(&mut self, now: Duration, outbound: &mut Outbound) -> Option<Macs> {
@@ -173,13 +192,19 @@ impl Registry {
         if outbound.flight.is_some() || now < outbound.not_before {
             return None;
         }
+        while let Some(bridge) = outbound.scope.pop_expired(now) {
+            outbound.wants_full |= self.own.tally([bridge]).count > 0;
+            outbound.is_in_doubt = true;
+        }
         if outbound.wants_full {
             outbound.wants_full = false;
             outbound.full_from = Some(self.own.index);
             outbound.acknowledged = 0;
             outbound.cursors.clear();
         }
-        let verify = outbound.verified.is_some_and(|at| now >= at + VERIFY_INTERVAL);
+        let is_old = outbound.verified.is_some_and(|at| now >= at + VERIFY_INTERVAL);
+        // No digest can be given while announcements are held back.
+        let verify = (is_old || outbound.is_in_doubt) && self.own.held.is_empty();
         let begins = outbound.acknowledged == 0;
         if outbound.floor == self.own.index && outbound.full_from.is_none() && !verify {
             return None;
@@ -187,7 +212,8 @@ impl Registry {
         let mut draft = Draft::default();
         let rest = self.gather(outbound, &mut draft);
         let complete = outbound.full_from.is_some_and(|from| rest.is_none_or(|next| next > from));
-        if draft.is_empty() && !begins && !complete && !verify {
+        if draft.is_empty() && rest.is_none() && !begins && !complete && !verify {
+            outbound.advance(draft.cursors);
             outbound.floor = self.own.index;
             return None;
         }
@@ -202,7 +228,8 @@ impl Registry {
         macs.complete = complete;
         macs.verifiable = settled;
         if settled {
-            (macs.count, macs.digest) = (self.own.count, self.own.digest);
+            Tally { count: macs.count, digest: macs.digest } =
+                self.own.tally(outbound.scope.iter());
         }
         outbound.flight = Some(Flight {
             incarnation: self.own.incarnation,
@@ -280,6 +307,11 @@ impl Registry {
                 continue;
             }
             let key = self.records.key_of(&said);
+            // What is passed over counts too, which bounds the time for which the registry is locked.
+            taken += 1;
+            if !outbound.scope.contains(self.names.bridge_of(key.domain())) {
+                continue;
+            }
             let group = draft.group(self, (key.domain(), said.port, !said.has(LIVE)));
             group.macs.push(key.mac());
             if said.has(LIVE) {
@@ -288,7 +320,6 @@ impl Registry {
             group.sequences.push(said.version.sequence);
             self.records.announcement_mut(id).set(TOLD, true);
             self.records.record_mut(said.record).sent = true;
-            taken += 1;
         }
         self.own.logs[port] = log;
         draft.cursors.insert(number, at);
@@ -313,19 +344,13 @@ impl Registry {
             return;
         }
         outbound.acknowledged = flight.upto;
-        for (port, at) in flight.cursors {
-            let port = port as usize;
-            if outbound.cursors.len() <= port {
-                outbound.cursors.resize(port + 1, 0);
-            }
-            outbound.cursors[port] = at;
-        }
+        outbound.advance(flight.cursors);
         if flight.complete {
             outbound.full_from = None;
         }
         if flight.settled {
             outbound.verified = Some(outbound.asked);
-            outbound.resyncs = 0;
+            (outbound.resyncs, outbound.is_in_doubt) = (0, false);
         }
         outbound.floor = outbound.covered(&self.own, &self.records);
         self.bury();
@@ -342,7 +367,7 @@ impl Registry {
     /// Forgets the withdrawals that every member knows. A member that takes nothing in for so long that
     /// they are more than the MACs gets a full set when it comes back.
     pub(super) fn bury(&mut self) {
-        loop {
+        while !self.own.tombstones.is_empty() {
             let floor = |outbound: &Outbound| {
                 if outbound.wants_full { u64::MAX } else { outbound.floor }
             };

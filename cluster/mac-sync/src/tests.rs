@@ -1,5 +1,6 @@
 //! What hosts that share MACs must agree on, whatever the network does.
 
+mod scopes;
 mod shuffle;
 mod single;
 mod speed;
@@ -20,9 +21,20 @@ fn port_id(registry: &mut Registry, port: &str) -> PortId {
     registry.port(&port.parse().unwrap())
 }
 
+fn name(text: &str) -> bridge_model::types::Name {
+    text.parse().unwrap()
+}
+
+/// They share the bridge `blue`.
+fn add_peers(registry: &mut Registry, peers: impl IntoIterator<Item = u64>) {
+    for peer in peers {
+        registry.add_peer(NodeId(peer), [&name("blue")]);
+    }
+}
+
 fn registry(node: u64, peers: &[u64], limits: Limits) -> Registry {
     let mut registry = Registry::new(NodeId(node), limits);
-    registry.set_peers(&peers.iter().copied().map(NodeId).collect::<BTreeSet<_>>());
+    add_peers(&mut registry, peers.iter().copied());
     registry.begin(node);
     registry
 }

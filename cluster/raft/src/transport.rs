@@ -72,6 +72,9 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
         request: PeerRequest,
         limit: Duration,
     ) -> Result<PeerResponse, CallError>;
+
+    /// No further calls are expected: the connection may end after those under way.
+    fn release(&self, _to: &Callee) {}
 }
 
 /// Answers messages. The transport has checked that the sender's certificate names `from`.

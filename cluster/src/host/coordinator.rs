@@ -145,8 +145,8 @@ impl Driver {
             return;
         }
         self.told.format_checked = Some(Instant::now());
-        let reports = self.shared.reports();
-        let reported = |member| reports.get(&member).map(|(report, _)| report.log_version);
+        let reported =
+            |member| Some(self.shared.report_of(state.members.get(member)?)?.report.log_version);
         let supported = |member| {
             if member == self.me.node { Some(LogVersion::NEWEST) } else { reported(member) }
         };

@@ -7,6 +7,7 @@
 //!   certificates  renewal, CA rotation, the certificate of the API server
 //!   membership    founding, joining, admitting and removing members
 //!   state         what these share: the replicated state, MACs, reports, keys, the directory
+//!   gossip        whom to call outside the log, and when
 //! ```
 //!
 //! Each part uses only those below it. All of it runs on threads of its own, so that a busy API cannot
@@ -18,6 +19,7 @@ mod directory;
 mod drained;
 mod failures;
 mod free_space;
+mod gossip;
 mod keys;
 mod membership;
 mod order;
@@ -27,13 +29,13 @@ mod state;
 #[cfg(test)]
 mod tests;
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::replicated::{Action, Author, MemberRole, Replicated, RequestId};
+use bridge_model::replicated::{Action, Author, Member, MemberRole, Replicated, RequestId};
 use bridge_model::topology::Topology;
 use bridge_model::types::Name;
 use cluster_mac_sync::Registry;
@@ -220,12 +222,18 @@ impl Cluster {
     /// What other hosts said, by name.
     pub fn reports(&self) -> BTreeMap<Name, Heard> {
         let state = self.state();
-        let reports = self.shared.reports().into_iter();
-        let named = reports.filter_map(|(id, (report, at))| {
-            let name = state.members.get(id)?.name.clone();
-            Some((name, Heard { report, age: at.elapsed() }))
-        });
-        named.collect()
+        let named = |member: &Member| Some((member.name.clone(), self.report_of(member)?));
+        state.members.iter().filter_map(named).collect()
+    }
+
+    /// What one other member said, to this one or to a gateway or witness.
+    pub fn report_of(&self, member: &Member) -> Option<Heard> {
+        self.shared.report_of(member)
+    }
+
+    /// The hosts that share no bridge with this one, and expect no BFD from it.
+    pub fn unrelated_hosts(&self) -> BTreeSet<Name> {
+        self.shared.gossip.lock().unrelated_hosts()
     }
 
     /// What this host says of itself.

@@ -7,7 +7,7 @@ use bridge_model::assignment::Generation;
 use bridge_model::replicated::{LogVersion, NodeId, Replicated};
 use bridge_model::types::{Name, Revision};
 use failover::member::Failed;
-use proto::v1;
+use proto::{cluster, v1};
 
 /// A member that says nothing for so long may be gone: its stations are looked for everywhere again.
 pub const SILENCE: Duration = Duration::from_secs(5);
@@ -51,4 +51,83 @@ pub fn stranded(state: &Replicated, reports: &BTreeMap<Name, Heard>) -> BTreeSet
     let Some(rights) = &state.assignments else { return BTreeSet::new() };
     let heard = reports.values().filter(|heard| heard.age < SILENCE);
     Failed::default().as_told(rights.generation(), heard.map(|heard| &heard.report.failed)).trunks
+}
+
+impl From<Report> for cluster::Report {
+    fn from(report: Report) -> Self {
+        let (refused, refusal) = report.refused.unwrap_or_default();
+        Self {
+            version: report.version,
+            log_version: report.log_version.get(),
+            programmed: report.programmed.0,
+            refused: refused.0,
+            refusal,
+            applied: report.applied,
+            epoch: report.failed.0.0,
+            fallen: report.failed.1.members.iter().map(|member| member.0).collect(),
+            lost_trunks: report.failed.1.trunks.iter().map(lost_to_wire).collect(),
+            forwarded_vlans: report.forwarded,
+            takeovers: report.takeovers,
+            findings: report.findings.map(|worst| cluster::Findings { worst }),
+            has_lost_tunnels: report.has_lost_tunnels,
+        }
+    }
+}
+
+fn lost_to_wire((member, segment): &(NodeId, u16)) -> cluster::LostTrunk {
+    cluster::LostTrunk { member: member.0, segment: (*segment).into() }
+}
+
+impl From<cluster::Report> for Report {
+    fn from(report: cluster::Report) -> Self {
+        let refused = (report.refused != 0).then_some((Revision(report.refused), report.refusal));
+        let place =
+            |lost: &cluster::LostTrunk| Some((NodeId(lost.member), lost.segment.try_into().ok()?));
+        let failed = Failed {
+            members: report.fallen.into_iter().map(NodeId).collect(),
+            trunks: report.lost_trunks.iter().filter_map(place).collect(),
+        };
+        Self {
+            version: report.version,
+            log_version: LogVersion::from_wire(report.log_version),
+            programmed: Revision(report.programmed),
+            refused,
+            applied: report.applied,
+            failed: (Generation(report.epoch), failed),
+            forwarded: report.forwarded_vlans,
+            takeovers: report.takeovers,
+            findings: report.findings.map(|findings| findings.worst),
+            has_lost_tunnels: report.has_lost_tunnels,
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_report_survives_the_journey() {
+        let report = Report {
+            version: "1.2".into(),
+            log_version: LogVersion::V2,
+            programmed: Revision(7),
+            refused: Some((Revision(8), "no such interface".into())),
+            applied: 9,
+            failed: (
+                Generation(3),
+                Failed {
+                    members: [NodeId(4), NodeId(5)].into(),
+                    trunks: [(NodeId(4), 0), (NodeId(7), 2)].into(),
+                },
+            ),
+            forwarded: Some(0),
+            takeovers: vec![v1::Takeover { from: "gw-b".into(), ..Default::default() }],
+            findings: Some(vec![v1::Condition::default()]),
+            has_lost_tunnels: true,
+        };
+
+        assert_eq!(Report::from(cluster::Report::from(report.clone())), report);
+        assert_eq!(Report::from(cluster::Report::from(Report::default())), Report::default());
+    }
 }

@@ -7,7 +7,7 @@ use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use bridge_model::assignment::Generation;
-use bridge_model::replicated::{ClusterId, LogVersion, Member, MemberRole, NodeId, Replicated};
+use bridge_model::replicated::{ClusterId, LogVersion, Member, NodeId, Replicated};
 use bridge_model::topology::Topology;
 use bridge_model::types::Revision;
 use cluster_mac_sync::{Limits, Registry};
@@ -15,15 +15,17 @@ use cluster_raft::node::{NearlyFull, Node, NodeStatus};
 use cluster_raft::store::Identity;
 use cluster_security::reload::Material;
 use failover::member::Failed;
-use parking_lot::{Mutex, MutexGuard};
+use parking_lot::Mutex;
+use proto::cluster::Roster;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::directory::Directory;
+use super::gossip::Gossip;
 use super::keys::Trust;
-use super::{Options, Report, free_space};
+use super::{Heard, Options, Report, free_space};
 use crate::leases::Leases;
 use crate::transport::relay::Answerer;
 
@@ -54,18 +56,17 @@ pub(crate) struct Shared {
     /// The thread of the leases, if this host can be reached.
     pub(crate) leases: OnceLock<Leases>,
     registry: Mutex<Registry>,
-    /// Changes when there may be stations to send.
-    pub(crate) macs_due: watch::Sender<u64>,
+    /// Locked after the registry, where both are.
+    pub(crate) gossip: Mutex<Gossip>,
+    /// Changes when a call to some contact may be due.
+    pub(crate) calls_due: watch::Sender<()>,
+    /// Changes with the contacts.
+    pub(crate) contacts: watch::Sender<()>,
     /// Changes when there may be effects for the MAC table.
     pub(crate) mac_effects: watch::Sender<u64>,
     report: Mutex<Report>,
     /// See [`Report::failed`].
     failed: Mutex<(Generation, Failed)>,
-    /// Other members have to hear something at once.
-    pub(crate) news: watch::Sender<u64>,
-    reports: Mutex<BTreeMap<NodeId, (Report, Instant)>>,
-    /// Members that have said nothing for so long that their stations do not count.
-    silent: Mutex<BTreeSet<NodeId>>,
     /// Changes with each report.
     pub(crate) heard: watch::Sender<u64>,
 }
@@ -104,13 +105,12 @@ impl Shared {
             answerer: Mutex::default(),
             leases: OnceLock::new(),
             registry: Mutex::new(Registry::new(NodeId(0), Limits::default())),
-            macs_due: watch::Sender::new(0),
+            gossip: Mutex::default(),
+            calls_due: watch::Sender::new(()),
+            contacts: watch::Sender::new(()),
             mac_effects: watch::Sender::new(0),
             failed: Mutex::default(),
-            news: watch::Sender::new(0),
             report: Mutex::new(Report { version: options.version.clone(), ..Report::default() }),
-            reports: Mutex::default(),
-            silent: Mutex::default(),
             heard: watch::Sender::new(0),
             options,
         }
@@ -185,6 +185,10 @@ impl Shared {
         self.current.lock().identity
     }
 
+    pub(crate) fn applied_index(&self) -> Option<u64> {
+        self.current.lock().node.as_ref().map(Node::applied_index)
+    }
+
     pub(crate) fn status(&self) -> NodeStatus {
         let current = self.current.lock();
         if let Some(node) = &current.node {
@@ -208,7 +212,7 @@ impl Shared {
         let node = self.current.lock().node.clone();
         let Some(node) = node else { return false };
         // In this order: what is applied by now is in the state that is read afterwards.
-        let applied = node.status().applied_index;
+        let applied = node.applied_index();
         judge_stranger(&node.state(), applied, id, key)
     }
 
@@ -280,11 +284,7 @@ impl Shared {
         if !is_shown {
             return;
         }
-        let others = others(state, me.node);
-        let peers = others.filter(|other| other.role != MemberRole::Witness);
-        let peers: BTreeSet<NodeId> = peers.map(|other| other.id).collect();
-        self.with_macs(|registry| registry.set_peers(&peers));
-        self.mac_effects.send_modify(|count| *count += 1);
+        self.with_gossip(|gossip, macs| gossip.follow(self.now(), state, macs));
     }
 
     /// The cluster is this host's own, and has not taken over its site yet. What there is until then
@@ -314,14 +314,30 @@ impl Shared {
     // ---- stations ----
 
     pub(crate) fn with_macs<T>(&self, work: impl FnOnce(&mut Registry) -> T) -> T {
-        let result = work(&mut self.registry.lock());
-        self.macs_due.send_modify(|count| *count += 1);
+        let mut registry = self.registry.lock();
+        let before = registry.generation();
+        let result = work(&mut registry);
+        let (is_due, has_effects) = (registry.generation() != before, registry.has_effects());
+        drop(registry);
+        if is_due {
+            self.calls_due.send_replace(());
+        }
+        if has_effects {
+            self.mac_effects.send_modify(|count| *count += 1);
+        }
         result
     }
 
-    /// The same without a sign that something is due.
-    pub(crate) fn registry<T>(&self, work: impl FnOnce(&mut Registry) -> T) -> T {
-        work(&mut self.registry.lock())
+    pub(crate) fn with_gossip<T>(&self, work: impl FnOnce(&mut Gossip, &mut Registry) -> T) -> T {
+        self.with_macs(|registry| {
+            let mut gossip = self.gossip.lock();
+            let before = gossip.generation();
+            let result = work(&mut gossip, registry);
+            if gossip.generation() != before {
+                self.contacts.send_replace(());
+            }
+            result
+        })
     }
 
     // ---- reports ----
@@ -330,12 +346,20 @@ impl Shared {
         let before = std::mem::replace(&mut *self.report.lock(), report.clone());
         // Somebody may wait for these.
         if (before.forwarded, before.takeovers) != (report.forwarded, report.takeovers) {
-            self.news.send_modify(|count| *count += 1);
+            self.announce();
+        }
+        if before.programmed != report.programmed && self.gossip.lock().hurry(self.now()) {
+            self.calls_due.send_replace(());
         }
     }
 
+    fn announce(&self) {
+        self.gossip.lock().announce();
+        self.calls_due.send_replace(());
+    }
+
     pub(crate) fn own_report(&self) -> Report {
-        let applied = self.current.lock().node.as_ref().map(|node| node.status().applied_index);
+        let applied = self.applied_index();
         let mut report = self.report.lock().clone();
         if report.forwarded.is_none() {
             // Nobody looks at anything on a witness.
@@ -352,66 +376,39 @@ impl Shared {
         let before = std::mem::replace(&mut *self.failed.lock(), now.clone());
         // A new epoch everybody gets from the log.
         if before != now && *failed != Failed::default() {
-            self.news.send_modify(|count| *count += 1);
+            self.announce();
         }
     }
 
     /// The same as any other member says, to one that has `known` so much.
     pub(crate) fn failed_by_others(&self, epoch: Generation, known: &Failed) -> Failed {
-        known.as_told(epoch, self.reports.lock().values().map(|(report, _)| &report.failed))
+        known.as_told(epoch, self.gossip.lock().direct_reports().map(|report| &report.failed))
     }
 
-    pub(crate) fn hear(&self, from: NodeId, report: Report) {
-        self.reports.lock().insert(from, (report, Instant::now()));
-        // Not before the report is there: see `mind_silence`.
-        if self.silent.lock().remove(&from) {
-            self.with_macs(|registry| registry.heard(from));
-            self.mac_effects.send_modify(|count| *count += 1);
+    pub(crate) fn hear(&self, from: NodeId, report: Report, roster: Option<Roster>) {
+        // News of a failure does not wait for the registry.
+        let was_silenced = self.gossip.lock().hear(self.now(), from, report, roster);
+        if was_silenced {
+            self.with_gossip(|gossip, macs| gossip.revive(from, macs));
         }
         self.heard.send_modify(|count| *count += 1);
     }
 
-    /// The stations of members that have said nothing for `limit`, nor since this host listens, do not
-    /// count until they are heard again.
-    pub(crate) fn mind_silence(&self, limit: Duration, listening: Duration) {
-        if listening < limit {
-            return;
-        }
-        // Held throughout: who is heard meanwhile is taken out again afterwards.
-        let silent = self.silent.lock();
-        let is_silent = |(node, (_, at)): (&NodeId, &(Report, Instant))| {
-            (at.elapsed() >= limit && !silent.contains(node)).then_some(*node)
-        };
-        let newly: BTreeSet<NodeId> = self.reports.lock().iter().filter_map(is_silent).collect();
-        if !newly.is_empty() {
-            self.mark_silent(silent, &newly);
-        }
-    }
-
     /// The stations of these members do not count until they are heard again.
     pub(crate) fn silence(&self, members: &BTreeSet<NodeId>) {
-        self.mark_silent(self.silent.lock(), members);
+        self.with_gossip(|gossip, macs| members.iter().for_each(|id| gossip.silence(*id, macs)));
     }
 
-    fn mark_silent(
-        &self,
-        mut silent: MutexGuard<'_, BTreeSet<NodeId>>,
-        members: &BTreeSet<NodeId>,
-    ) {
-        self.with_macs(|registry| members.iter().for_each(|member| registry.silence(*member)));
-        silent.extend(members);
-        drop(silent);
-        self.mac_effects.send_modify(|count| *count += 1);
+    pub(crate) fn report_of(&self, member: &Member) -> Option<Heard> {
+        self.gossip.lock().report_of(self.now(), member)
     }
 
-    pub(crate) fn reports(&self) -> BTreeMap<NodeId, (Report, Instant)> {
-        self.reports.lock().clone()
-    }
-
-    /// Another cluster: numbers mean other hosts there.
-    pub(crate) fn forget_reports(&self) {
-        self.reports.lock().clear();
-        self.silent.lock().clear();
+    /// This host has another number: those of the members mean other hosts now.
+    pub(crate) fn renumber(&self, node: NodeId) {
+        self.with_gossip(|gossip, macs| {
+            *gossip = Gossip::default();
+            macs.set_node(node);
+        });
     }
 }
 
@@ -441,7 +438,7 @@ fn replaces(state: &Replicated, shown: &Replicated, me: Identity) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use bridge_model::replicated::{Members, WallTime};
+    use bridge_model::replicated::{MemberRole, Members, WallTime};
 
     use super::*;
 
@@ -503,7 +500,7 @@ mod tests {
         let bridge =
             cluster_mac_sync::MacDomain { bridge: "blue".parse().unwrap(), payload_vid: None };
         let (space, place) = (owner.domain(&bridge), owner.port(&"p1".parse().unwrap()));
-        owner.set_peers(&BTreeSet::from([ME.node]));
+        owner.add_peer(ME.node, [&bridge.bridge]);
         owner.begin(1);
         owner.learned(Duration::ZERO, space, 0x0200_0000_0001, place);
         owner.next(Duration::ZERO, ME.node).unwrap()
@@ -515,40 +512,13 @@ mod tests {
         shared.publish(&Arc::new(state(1, 50, &[1, 5], &[])), ME);
         let macs = station_of(&mut Registry::new(NodeId(1), Limits::default()));
         shared.with_macs(|registry| registry.receive(Duration::ZERO, NodeId(1), &macs));
-        assert_eq!(shared.registry(|registry| registry.announced(NodeId(1))), 1);
+        assert_eq!(shared.with_macs(|registry| registry.announced(NodeId(1))), 1);
 
         shared.publish(&Arc::new(state(1, 49, &[5], &[])), ME);
-        assert_eq!(shared.registry(|registry| registry.announced(NodeId(1))), 1);
+        assert_eq!(shared.with_macs(|registry| registry.announced(NodeId(1))), 1);
 
         shared.publish(&Arc::new(state(1, 51, &[5], &[1])), ME);
-        assert_eq!(shared.registry(|registry| registry.announced(NodeId(1))), 0);
-    }
-
-    #[tokio::test(start_paused = true)]
-    async fn a_member_that_says_nothing_for_too_long_is_silent_until_it_is_heard() {
-        let shared = shared();
-        let (limit, second) = (Duration::from_secs(5), Duration::from_secs(1));
-        shared.publish(&Arc::new(state(1, 50, &[1, 5], &[])), ME);
-        let macs = station_of(&mut Registry::new(NodeId(1), Limits::default()));
-        shared.hear(NodeId(1), Report::default());
-        shared.with_macs(|registry| registry.receive(Duration::ZERO, NodeId(1), &macs));
-        let effects = || shared.registry(|registry| registry.effects(10).len());
-        assert_eq!(effects(), 1);
-
-        tokio::time::advance(limit.saturating_sub(second)).await;
-        shared.mind_silence(limit, limit);
-        assert_eq!(effects(), 0, "not yet");
-        tokio::time::advance(second).await;
-        shared.mind_silence(limit, limit.saturating_sub(second));
-        assert_eq!(effects(), 0, "nobody could be heard");
-        let counter = *shared.mac_effects.borrow();
-        shared.mind_silence(limit, limit);
-        assert_eq!(effects(), 1, "withdrawn");
-        assert_ne!(*shared.mac_effects.borrow(), counter, "and it is said that there is something");
-        shared.mind_silence(limit, limit);
-        assert_eq!(effects(), 0, "once");
-        shared.hear(NodeId(1), Report::default());
-        assert_eq!(effects(), 1, "it is back");
+        assert_eq!(shared.with_macs(|registry| registry.announced(NodeId(1))), 0);
     }
 
     #[test]

@@ -133,6 +133,10 @@ impl GrpcTransport {
 
 #[tonic::async_trait]
 impl Transport for GrpcTransport {
+    fn release(&self, to: &Callee) {
+        self.channels.lock().remove(to);
+    }
+
     async fn call(
         &self,
         to: &Callee,

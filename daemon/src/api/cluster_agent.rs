@@ -93,7 +93,8 @@ fn unguarded(state: &Replicated) -> Vec<Name> {
 fn has_lost_tunnels(shared: &Shared) -> bool {
     let site = shared.site();
     let down = &site.view.peers_down;
-    let mut watched = site.tables.underlay.peers.iter().filter(|peer| peer.bfd.is_some());
+    let seen = shared.protocols.get();
+    let mut watched = seen.peers.iter().filter(|peer| peer.bfd.is_some());
     !down.is_empty() && watched.all(|peer| down.contains(&peer.name))
 }
 
@@ -351,9 +352,16 @@ impl Agent {
 
     /// Whether BFD says that a tunnel reaches this host.
     fn is_tunnelled_to(&self, host: &Name) -> bool {
-        let site = self.shared.site();
-        let mut peers = site.tables.underlay.peers.iter().filter(|peer| peer.bfd.is_some());
-        peers.any(|peer| peer.name == *host) && !site.view.peers_down.contains(host)
+        self.shared.protocols.get().peer(host).is_some_and(|peer| peer.bfd.is_some())
+            && !self.shared.site().view.peers_down.contains(host)
+    }
+
+    /// Stops BFD with the hosts that share no bridge. After a crash the store can be behind the site that
+    /// runs, and then cannot tell which those are.
+    fn spare_unrelated_hosts(&self, state: &Replicated) {
+        if state.revision >= self.shared.site().revision {
+            self.shared.protocols.set_idle_hosts(self.cluster.unrelated_hosts());
+        }
     }
 
     /// What operators have to know of the cluster.
@@ -361,6 +369,7 @@ impl Agent {
         self.share_key();
         let state = self.cluster.state();
         self.hold(&state);
+        self.spare_unrelated_hosts(&state);
         let status = self.cluster.status();
         let reports = self.cluster.reports();
         let others = state.members.iter().filter(|member| member.name != self.shared.host.name);

@@ -1,6 +1,7 @@
 //! What the protocol thread shows of itself. It replaces the whole now and then, so that a reader holds
 //! nothing up.
 
+use std::collections::BTreeSet;
 use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
@@ -75,21 +76,36 @@ impl ProtocolView {
     }
 }
 
-/// Where the thread leaves its view.
+/// Where the thread leaves its view, and finds the hosts that need no BFD.
 #[derive(Debug, Default)]
-pub struct Board(RwLock<Arc<ProtocolView>>);
+pub struct Board {
+    view: RwLock<Arc<ProtocolView>>,
+    idle_hosts: RwLock<Arc<BTreeSet<Name>>>,
+}
 
 impl Board {
     /// The latest view.
     pub fn get(&self) -> Arc<ProtocolView> {
-        Arc::clone(&self.0.read())
+        Arc::clone(&self.view.read())
+    }
+
+    /// The hosts that need no BFD. It is the same `Arc` until they are others.
+    pub(crate) fn idle_hosts(&self) -> Arc<BTreeSet<Name>> {
+        Arc::clone(&self.idle_hosts.read())
+    }
+
+    pub(crate) fn set_idle_hosts(&self, hosts: BTreeSet<Name>) {
+        let (before, hosts) = (self.idle_hosts(), Arc::new(hosts));
+        if before != hosts {
+            *self.idle_hosts.write() = hosts;
+        }
     }
 
     /// Puts up another one, unless somebody looks at this very moment: soon there is a newer one.
     pub(crate) fn put(&self, mut view: ProtocolView) {
         view.neighbors.sort_by_key(|one| (one.link, one.ip));
         view.peers.sort_by(|a, b| a.name.cmp(&b.name));
-        let Some(mut board) = self.0.try_write() else { return };
+        let Some(mut board) = self.view.try_write() else { return };
         let old = std::mem::replace(&mut *board, Arc::new(view));
         drop(board);
         drop(old);

@@ -184,7 +184,13 @@ impl Machine {
             peer.encapsulation = table.encapsulation;
             peer.set_paths(now, table, &self.net, &mut self.random);
             let hops = peer.hops(&self.net);
-            match (&mut peer.watch, table.bfd) {
+            let is_idle = peer.is_host && self.idle.contains(&peer.name);
+            peer.idle_since = is_idle.then(|| peer.idle_since.unwrap_or(now));
+            let was_down = peer.watch.as_ref().is_some_and(|watch| !watch.peer_is_up());
+            if peer.end_idle_session(now, &mut self.net, &mut self.random) && was_down {
+                self.net.actions.push_back(Action::PeerUp { name: peer.name.clone() });
+            }
+            match (&mut peer.watch, table.bfd.filter(|_| !is_idle)) {
                 (_, None) => {}
                 (Some(watch), Some(timers)) => {
                     watch.set_timers(now, timers, &mut self.random);

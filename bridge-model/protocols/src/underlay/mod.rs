@@ -15,7 +15,7 @@
 //! **Architecture invariant:** no clock and no random numbers of its own. Time is the caller's, and all
 //! chance comes from the seed: the same calls give the same actions.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
 use std::time::Duration;
 
@@ -28,6 +28,7 @@ mod bfd;
 mod configure;
 mod discovery;
 mod echo;
+mod idle;
 mod membership;
 mod neighbor;
 mod net;
@@ -132,6 +133,8 @@ pub struct Machine {
     by_address: BTreeMap<IpAddr, usize>,
     /// Sessions that were given up and still say so, by remote address.
     leaving: BTreeMap<IpAddr, Leaving>,
+    /// See [`Self::set_idle`].
+    idle: BTreeSet<Name>,
     schedule: Schedule<Timer>,
 }
 
@@ -166,6 +169,7 @@ impl Machine {
             peers: Vec::new(),
             by_address: BTreeMap::new(),
             leaving: BTreeMap::new(),
+            idle: BTreeSet::new(),
             schedule: Schedule::default(),
         }
     }
@@ -240,6 +244,9 @@ impl Machine {
         verdict: Option<Verdict>,
     ) {
         let Some(peer) = self.peers.get_mut(index) else { return };
+        if peer.end_idle_session(now, &mut self.net, &mut self.random) {
+            return;
+        }
         if let Some(control) = send {
             peer.send_control(now, control, &mut self.net);
         }
@@ -263,6 +270,9 @@ impl Machine {
     fn path_tick(&mut self, now: Duration, index: usize, number: usize) -> Option<Duration> {
         let peer = self.peers.get_mut(index)?;
         let path = peer.paths.get_mut(number)?;
+        if peer.idle_since.is_some() && path.mtu.state() == PathMtuState::Confirmed {
+            return None;
+        }
         if self.net.is_resolved(&path.table) {
             let pings = path.mtu.tick(now, &mut self.random);
             let table = path.table.clone();

@@ -36,6 +36,8 @@ pub(super) struct Peer {
     pub(super) encapsulation: Encapsulation,
     pub(super) paths: Vec<Path>,
     pub(super) watch: Option<Watch>,
+    /// Since when no frames are exchanged with it.
+    pub(super) idle_since: Option<Duration>,
     /// What the caller was told last, or found out from the links itself.
     pub(super) told_mtu: u16,
 }
@@ -51,6 +53,7 @@ impl Peer {
             encapsulation: table.encapsulation,
             paths: Vec::new(),
             watch: None,
+            idle_since: None,
             told_mtu: 0,
         }
     }

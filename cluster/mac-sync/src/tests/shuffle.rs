@@ -45,6 +45,15 @@ enum Step {
         to: u64,
         cut: bool,
     },
+    /// A host takes the bridge from another, or drops it as a peer.
+    Part {
+        from: u64,
+        to: u64,
+        wholly: bool,
+    },
+    Rejoin {
+        host: u64,
+    },
     Pass {
         millis: u64,
     },
@@ -63,6 +72,9 @@ fn steps() -> impl Strategy<Value = Vec<Step>> {
         10 => (any::<usize>(), any::<bool>(), any::<bool>())
             .prop_map(|(which, stays, answered)| Step::Arrive { which, stays, answered }),
         2 => any::<usize>().prop_map(|which| Step::Lose { which }),
+        2 => (host.clone(), host.clone(), any::<bool>())
+            .prop_map(|(from, to, wholly)| Step::Part { from, to, wholly }),
+        2 => host.clone().prop_map(|host| Step::Rejoin { host }),
         1 => (host.clone(), host, any::<bool>())
             .prop_map(|(from, to, cut)| Step::Cut { from, to, cut }),
         3 => (1..700_u64).prop_map(|millis| Step::Pass { millis }),
@@ -104,7 +116,7 @@ impl Net {
     fn start(&mut self, host: u64) {
         let limits = Limits { batch: 3, ..Limits::default() };
         let mut registry = Registry::new(NodeId(host), limits);
-        registry.set_peers(&(1..=HOSTS).map(NodeId).collect());
+        add_peers(&mut registry, 1..=HOSTS);
         self.incarnations += 1;
         registry.begin(self.incarnations);
         self.begun.insert(host, self.incarnations);
@@ -122,6 +134,10 @@ impl Net {
             host.registry.learned(self.now, blue, mac, port_id);
         }
         host.follow();
+    }
+
+    fn registry(&mut self, host: u64) -> &mut Registry {
+        &mut self.hosts.get_mut(&host).unwrap().registry
     }
 
     fn step(&mut self, step: &Step) {
@@ -183,6 +199,12 @@ impl Net {
             Step::Cut { from, to, cut: false } => {
                 self.cut.remove(&(from, to));
             }
+            Step::Part { from, to, wholly: true } => self.registry(from).remove_peer(NodeId(to)),
+            Step::Part { from, to, wholly: false } => {
+                let now = self.now;
+                self.registry(from).unshare(now, NodeId(to), &name("blue"));
+            }
+            Step::Rejoin { host } => add_peers(self.registry(host), 1..=HOSTS),
             Step::Pass { millis } => self.now += Duration::from_millis(millis),
         }
     }
@@ -192,6 +214,7 @@ impl Net {
         self.cut.clear();
         self.way.clear();
         for from in 1..=HOSTS {
+            self.step(&Step::Rejoin { host: from });
             for to in 1..=HOSTS {
                 self.hosts.get_mut(&from).unwrap().registry.failed(NodeId(to));
             }

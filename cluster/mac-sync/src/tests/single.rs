@@ -215,7 +215,7 @@ fn a_host_that_starts_again_gets_everything_and_outranks_what_it_said_before() {
     let mut seen = Table::default();
     seen.follow(&mut b);
     let mut a = Registry::new(NodeId(1), limits());
-    a.set_peers(&[NodeId(1), NodeId(2)].into());
+    add_peers(&mut a, [2]);
     assert!(a.next(START, NodeId(2)).is_none(), "it has no incarnation yet");
     learn(&mut a, START, 6, "p1");
     a.begin(9);
@@ -276,7 +276,7 @@ fn all_members_together_can_announce_only_so_many() {
     learn(&mut c, START, 0x200, "p1");
     assert!(carry(START, &mut a, &mut b) && carry(START, &mut c, &mut b));
     assert_eq!((b.announced(NodeId(1)), b.announced(NodeId(3))), (9, 6));
-    b.set_peers(&[NodeId(2), NodeId(3)].into());
+    b.remove_peer(NodeId(1));
     assert_eq!(b.of_peers, 6);
 }
 
@@ -293,6 +293,7 @@ fn a_member_can_name_only_so_many_domains_and_ports_that_nobody_knows() {
     assert_eq!((b.announced(NodeId(1)), b.refused(NodeId(1))), (4, 2));
     let p1 = port_id(&mut a, "p1");
     for bridge in ["b1", "b2", "b3", "b4"] {
+        a.share(NodeId(2), &name(bridge));
         let domain = domain(&mut a, bridge);
         a.learned(START, domain, 2, p1);
     }
@@ -351,7 +352,7 @@ fn a_member_that_is_gone_takes_its_macs_with_it() {
     assert!(carry(START, &mut a, &mut b));
     let mut seen = Table::default();
     seen.follow(&mut b);
-    b.set_peers(&[NodeId(2)].into());
+    b.remove_peer(NodeId(1));
     seen.follow(&mut b);
     assert_eq!(seen, Table::default());
     learn(&mut a, START, 4, "p1");
@@ -368,9 +369,9 @@ fn a_member_that_was_taken_out_and_put_back_is_told_everything_again() {
         assert!(carry(START, &mut a, &mut b));
     }
     // Only here: the other one does not notice, and remembers the numbers of the messages.
-    a.set_peers(&[NodeId(1)].into());
+    a.remove_peer(NodeId(2));
     lose(&mut a, START, 2);
-    a.set_peers(&[NodeId(1), NodeId(2)].into());
+    add_peers(&mut a, [2]);
     while carry(START, &mut a, &mut b) {}
     assert_eq!((a.announced(NodeId(1)), b.announced(NodeId(1))), (19, 19));
 }

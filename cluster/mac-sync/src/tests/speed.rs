@@ -29,8 +29,9 @@ fn a_million_macs_from_one_host_to_the_next() {
         (registry(1, &[1, 2], Limits::default()), registry(2, &[1, 2], Limits::default()));
     let now = Duration::from_secs(1);
     while carry(now, &mut a, &mut b) | carry(now, &mut b, &mut a) {}
-    let domains: Vec<DomainId> =
-        (0..50).map(|number| domain(&mut a, &format!("bridge{number}"))).collect();
+    let bridges: Vec<_> = (0..50).map(|number| name(&format!("bridge{number}"))).collect();
+    a.add_peer(NodeId(2), &bridges);
+    let domains: Vec<_> = bridges.iter().map(|bridge| domain(&mut a, bridge.as_str())).collect();
     let ports: Vec<PortId> =
         (0..10).map(|number| port_id(&mut a, &format!("port{number}"))).collect();
     let mut took = Vec::new();
@@ -68,7 +69,7 @@ fn a_million_macs_from_one_host_to_the_next() {
     let start = clock();
     b.begin(9);
     let mut c = registry(3, &[1, 2, 3], Limits::default());
-    a.set_peers(&[NodeId(1), NodeId(2), NodeId(3)].into());
+    a.add_peer(NodeId(3), &bridges);
     while carry(now, &mut a, &mut c) {}
     println!("a full set of {} to a new member: {:?}", c.announced(NodeId(1)), start.elapsed());
     // One MAC alone, while a million are known.

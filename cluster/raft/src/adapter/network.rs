@@ -109,6 +109,22 @@ impl Links {
         }
     }
 
+    /// Says that this leader is there, and nothing else.
+    pub(crate) async fn beat(&self, callee: &Callee, vote: cluster::Vote) {
+        let message = peer_request::Message::Append(cluster::AppendRequest {
+            vote: Some(vote),
+            ..Default::default()
+        });
+        let sent = Instant::now();
+        let limit = self.patience;
+        let answer = self.call(callee, message, limit).await;
+        if let Ok(peer_response::Message::Append(answer)) = answer
+            && answer.outcome() != cluster::append_response::Outcome::HigherVote
+        {
+            self.contact.followed(callee.node, sent);
+        }
+    }
+
     fn muted(&self) -> bool {
         self.muted.load(Ordering::Relaxed)
     }
@@ -157,7 +173,7 @@ impl Link {
             loop {
                 tokio::time::sleep(self.links.heartbeat).await;
                 if !self.links.muted() {
-                    self.beat(vote).await;
+                    self.links.beat(&self.callee(Lane::Control), vote).await;
                 }
             }
         };
@@ -165,22 +181,6 @@ impl Link {
             biased;
             answer = self.links.call(&callee, message, limit) => answer,
             () = beside => Err(LinkError::Nonsense(callee)),
-        }
-    }
-
-    /// Says that this leader is there, and nothing else.
-    async fn beat(&self, vote: cluster::Vote) {
-        let message = peer_request::Message::Append(cluster::AppendRequest {
-            vote: Some(vote),
-            ..Default::default()
-        });
-        let sent = Instant::now();
-        let limit = self.links.patience;
-        let answer = self.links.call(&self.callee(Lane::Control), message, limit).await;
-        if let Ok(peer_response::Message::Append(answer)) = answer
-            && answer.outcome() != cluster::append_response::Outcome::HigherVote
-        {
-            self.links.contact.followed(self.node, sent);
         }
     }
 

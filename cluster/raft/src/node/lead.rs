@@ -4,16 +4,26 @@
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
+use bridge_model::replicated::NodeId;
 use openraft::ServerState;
+use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::shared::{Shared, is_quorum};
+use super::shared::{Metrics, Shared, is_quorum};
+use crate::transport::Lane;
+use crate::types::convert::vote_to_proto;
+
+/// More learners than this get only one heartbeat in [`LEARNER_STRIDE`]: they start no elections, and their
+/// heartbeats would be most of a leader's work.
+const FEW_LEARNERS: usize = 16;
+const LEARNER_STRIDE: u64 = 5;
 
 /// Beats and doubts, until the node stops.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut silent_until: Option<Instant> = None;
     let mut heard_at = Instant::now();
-    loop {
+    let mut beats = JoinSet::new();
+    for turn in 0_u64.. {
         tokio::time::sleep(shared.timing.heartbeat).await;
         let metrics = shared.metrics();
         if metrics.running_state.is_err() {
@@ -57,10 +67,26 @@ pub(super) async fn run(shared: Arc<Shared>) {
             None => None,
         };
         shared.links.muted.store(silent_until.is_some(), Ordering::Relaxed);
-        if silent_until.is_none()
-            && let Err(error) = shared.raft.trigger().heartbeat().await
-        {
+        if silent_until.is_some() {
+            continue;
+        }
+        let learners = metrics.membership_config.membership().learner_ids().count();
+        if learners > FEW_LEARNERS && !turn.is_multiple_of(LEARNER_STRIDE) {
+            beat_voters(&shared, &metrics, &mut beats);
+        } else if let Err(error) = shared.raft.trigger().heartbeat().await {
             tracing::debug!(%error, "no heartbeat");
         }
+    }
+}
+
+/// openraft's own heartbeat goes to all members or to none.
+fn beat_voters(shared: &Shared, metrics: &Metrics, beats: &mut JoinSet<()>) {
+    while beats.try_join_next().is_some() {}
+    let voters = metrics.membership_config.membership().voter_ids().map(NodeId);
+    for callee in
+        voters.filter(|id| *id != shared.node).filter_map(|id| shared.callee(id, Lane::Control))
+    {
+        let (links, vote) = (Arc::clone(&shared.links), vote_to_proto(&metrics.vote));
+        beats.spawn(async move { links.beat(&callee, vote).await });
     }
 }

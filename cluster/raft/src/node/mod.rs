@@ -217,6 +217,11 @@ impl Node {
         self.shared.status()
     }
 
+    /// [`NodeStatus::applied_index`], at a cost that does not grow with the members.
+    pub fn applied_index(&self) -> u64 {
+        self.shared.raft.metrics().borrow().last_applied.map_or(0, |id| id.index)
+    }
+
     /// Hands the leadership to `to`, or to the voter that is furthest; returns who leads.
     ///
     /// # Errors

@@ -45,16 +45,20 @@ pub(super) struct View<'a> {
 /// Reconciles whenever something changed, until the node stops.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut state = shared.state.clone();
+    let mut members = Members::default();
     let mut pause = shared.timing.election_min;
     loop {
         let look = tokio::time::sleep(pause);
+        // A step takes a look at every member, which a change of the site must not cost.
+        let changed = async { state.wait_for(|state| state.members != members).await.map(drop) };
         tokio::select! {
             () = look => {}
             () = shared.reconcile.notified() => {}
-            changed = state.changed() => if changed.is_err() {
+            changed = changed => if changed.is_err() {
                 return;
             },
         }
+        members = shared.state().members.clone();
         let metrics = shared.metrics();
         if metrics.running_state.is_err() {
             return;
@@ -63,7 +67,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             pause = shared.timing.election_min;
             continue;
         }
-        let step = next_step(&view(&shared, &metrics, &shared.state().members));
+        let step = next_step(&view(&shared, &metrics, &members));
         pause = match step {
             None => shared.timing.election_min,
             Some(step) => {
@@ -107,14 +111,16 @@ pub(super) fn next_step(view: &View<'_>) -> Option<Step> {
     }
     for (id, member) in &members {
         let peer = peer_of(member);
-        match view.nodes.get(id) {
-            None => return Some(Step::Change(ChangeMembers::AddNodes([(*id, peer)].into()))),
-            // An address that became unknown is no better one.
-            Some(known) if *known != peer && !peer.address.is_empty() => {
-                return Some(Step::Change(ChangeMembers::SetNodes([(*id, peer)].into())));
-            }
-            Some(_) => {}
+        // An address that became unknown is no better one.
+        if view.nodes.get(id).is_some_and(|known| *known != peer) && !peer.address.is_empty() {
+            return Some(Step::Change(ChangeMembers::SetNodes([(*id, peer)].into())));
         }
+    }
+    // All at once: each step sends the whole list to every member.
+    let new = members.iter().filter(|(id, _)| !view.nodes.contains_key(id));
+    let new: BTreeMap<u64, Peer> = new.map(|(id, member)| (*id, peer_of(member))).collect();
+    if !new.is_empty() {
+        return Some(Step::Change(ChangeMembers::AddNodes(new)));
     }
     if let Some(step) = next_voters(view) {
         return Some(step);

@@ -127,6 +127,7 @@ impl Handler for Front {
         let receipt = self.macs.lock().receive(now, NodeId(request.from), gossip);
         let answer = GossipResponse {
             report: None,
+            roster: None,
             incarnation: receipt.incarnation,
             upto: receipt.upto,
             resync: receipt.resync,
@@ -172,7 +173,12 @@ async fn speak(world: &Arc<World>, run: &Run) {
         let now = world.begin.elapsed();
         let due: Vec<_> = {
             let mut macs = run.macs.lock();
-            macs.registry.set_peers(&others);
+            for gone in state.members.expelled() {
+                macs.registry.remove_peer(gone);
+            }
+            for other in &others {
+                macs.registry.add_peer(*other, [&"b0".parse().unwrap()]);
+            }
             macs.follow();
             if macs.has_begun {
                 let next = |id: &NodeId| Some((*id, macs.registry.next(now, *id)?));
@@ -184,7 +190,7 @@ async fn speak(world: &Arc<World>, run: &Run) {
         for (id, message) in due {
             let Some(member) = state.members.get(id) else { continue };
             let to = Callee { node: id, address: member.address.clone(), lane: Lane::Bulk };
-            let gossip = GossipRequest { report: None, macs: Some(message) };
+            let gossip = GossipRequest { macs: Some(message), ..GossipRequest::default() };
             let request = PeerRequest {
                 cluster_id: CLUSTER.0.to_vec().into(),
                 from: run.id,

@@ -130,7 +130,10 @@ fn may_leave(shared: &Shared, discard_site: bool) -> Result<Departure, Failure> 
         shared.options.name
     );
     let still_a_member = Failure::new(ErrorReason::AlreadyAMember, message);
-    if shared.reports().values().any(|(_, heard)| heard.elapsed() < SILENCE) {
+    if others(&state, me)
+        .filter_map(|other| shared.report_of(other))
+        .any(|heard| heard.age < SILENCE)
+    {
         return Err(still_a_member);
     }
     Ok(Departure::Rejoin { cluster: state.cluster, still_a_member })

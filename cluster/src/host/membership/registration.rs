@@ -62,11 +62,6 @@ pub(crate) async fn settle(shared: Arc<Shared>, node: Node, me: Identity) {
     }
 }
 
-/// The stations' registry goes on under the number that this host has now.
-pub(crate) fn rename_registry(shared: &Shared, node: NodeId) {
-    shared.with_macs(|registry| registry.set_node(node));
-}
-
 async fn wait_for_me(
     states: &mut watch::Receiver<Arc<Replicated>>,
     me: NodeId,

@@ -252,7 +252,6 @@ impl Supervisor {
         let old = self.shared.identity().map_or(ClusterId::default(), |identity| identity.cluster);
         let now = (self.shared.options.wall)();
         self.shared.directory.switch(old, now).map_err(|error| error.to_string())?;
-        self.shared.forget_reports();
         self.equip().await.map_err(|error| error.to_string())
     }
 
@@ -281,7 +280,7 @@ impl Supervisor {
         });
         let node = node.await?;
         if self.shared.set_node(node.clone(), identity) {
-            registration::rename_registry(&self.shared, identity.node);
+            self.shared.renumber(identity.node);
         }
         let mut tasks = JoinSet::new();
         tasks.spawn(registration::show(self.shared.clone(), node.clone(), identity));

@@ -32,4 +32,10 @@ impl Transport for Switchable {
         };
         transport.call(to, request, limit).await
     }
+
+    fn release(&self, to: &Callee) {
+        if let Some(transport) = &*self.0.read() {
+            transport.release(to);
+        }
+    }
 }

@@ -141,11 +141,22 @@ async fn what_a_host_reports_is_heard_by_all_others() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_station_that_one_host_learns_is_known_to_the_others() {
+async fn a_station_that_one_host_learns_is_known_to_the_others_of_its_bridge() {
     let hosts = three().await;
     let space = MacDomain { bridge: name("web"), payload_vid: None };
     let learner = hosts["gw-a"].it();
     let owner = learner.status().node;
+    let text = "
+hosts: [{name: gw-a}, {name: gw-b}, {name: gw-c}]
+bridges: [{name: web}]
+accessPorts:
+  - {name: a, bridge: web, host: gw-a, interface: vm}
+  - {name: b, bridge: web, host: gw-b, interface: vm}
+  - {name: c, bridge: web, host: gw-c, interface: vm}
+";
+    let edits = vec![Edit::Replace(Box::new(site::parse("t", text).unwrap()))];
+    let change = Action::Change(Change { edits, ..Change::default() });
+    learner.propose(change, author(), None).await.unwrap();
 
     let now = learner.now();
     learner.with_macs(|macs| {

@@ -12,19 +12,18 @@
 //! who wins when two hosts announce a station, and how messages travel.
 
 mod comparison;
+mod ports;
 mod routes;
 #[cfg(test)]
 mod tests;
 mod turn;
 
-use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::JoinHandle;
 use std::time::Duration;
 
-use bridge_model::replicated::NodeId;
-use bridge_model::types::Name;
+use bridge_model::replicated::Members;
 use cluster::host::Cluster;
 use cluster::macs::Registry;
 
@@ -45,8 +44,8 @@ pub trait Exchange: Send + 'static {
     fn now(&self) -> Duration;
     /// A number that is another one each time there are effects, or another registry.
     fn effects_counter(&self) -> u64;
-    /// The members' names.
-    fn hosts(&self) -> BTreeMap<NodeId, Name>;
+    /// The members.
+    fn hosts(&self) -> Members;
 }
 
 impl Exchange for Cluster {
@@ -62,9 +61,8 @@ impl Exchange for Cluster {
         *self.mac_effects().borrow()
     }
 
-    fn hosts(&self) -> BTreeMap<NodeId, Name> {
-        let state = self.state();
-        state.members.iter().map(|member| (member.id, member.name.clone())).collect()
+    fn hosts(&self) -> Members {
+        self.state().members.clone()
     }
 }
 

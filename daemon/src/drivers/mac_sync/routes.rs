@@ -1,11 +1,11 @@
 //! Numbers of the MAC table and numbers of the registry, for one image. Both ways are looked up by name
-//! once and kept until the next image.
+//! once; a new image costs a look at the bridges that have changed.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bridge_model::compile::{Domain, MemberRoute, Place};
-use bridge_model::replicated::NodeId;
+use bridge_model::replicated::{Members, NodeId};
 use bridge_model::topology::LinkKey;
 use bridge_model::types::{Fid, MemberId, Name};
 use cluster::macs::{DomainId, MacDomain, PortId, Registry};
@@ -27,8 +27,8 @@ struct Outward {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct Inward {
     pub(super) fid: Option<Fid>,
-    /// The member that each host is.
-    members: BTreeMap<NodeId, MemberId>,
+    /// The member that each host is, of those that have announced something here.
+    members: BTreeMap<NodeId, Option<MemberId>>,
     /// The segment that each trunk of a host leads to, if it leads to one only: what is behind it is there,
     /// whichever host says so.
     segments: BTreeMap<Name, MemberId>,
@@ -38,7 +38,7 @@ impl Inward {
     /// The member for a station that a host announces behind a port of its own.
     pub(super) fn member(&self, owner: NodeId, port: Option<&Name>) -> Option<MemberId> {
         let segment = port.and_then(|port| self.segments.get(port));
-        segment.or_else(|| self.members.get(&owner)).copied()
+        segment.or_else(|| self.members.get(&owner)?.as_ref()).copied()
     }
 }
 
@@ -57,27 +57,33 @@ pub(super) enum Route {
 #[derive(Debug)]
 pub(super) struct Routes {
     site: Arc<SiteView>,
-    hosts: BTreeMap<NodeId, Name>,
+    hosts: Members,
     outward: HashMap<Fid, Option<Outward>>,
     inward: BTreeMap<DomainId, Inward>,
-    /// The segments of each bridge.
-    segments: BTreeMap<Name, Vec<LinkKey>>,
+    /// The keys of `inward`, by bridge.
+    spaces: BTreeMap<Name, Vec<DomainId>>,
 }
 
-/// The VLAN links of each bridge.
-fn segments(site: &SiteView) -> BTreeMap<Name, Vec<LinkKey>> {
-    let mut segments: BTreeMap<Name, Vec<LinkKey>> = BTreeMap::new();
-    for (key, link) in &site.topology.vlan_links {
-        segments.entry(link.bridge.clone()).or_default().push(key.clone());
-    }
-    segments
+/// The bridges whose stations may belong elsewhere in `new`, given the same trunks.
+fn changed_bridges<'a>(old: &'a SiteView, new: &'a SiteView) -> BTreeSet<&'a Name> {
+    let fids = new.tables.fids.changed(&old.tables.fids);
+    let tables = fids.flat_map(|fid| [old, new].map(|site| site.tables.fids.get(fid)));
+    let links = old.topology.vlan_links.diff(&new.topology.vlan_links).into_iter();
+    let linked = links.flat_map(|(_, old, new)| [old, new]).flatten().map(|link| &link.bridge);
+    let edited =
+        old.topology.bridges.diff(&new.topology.bridges).into_iter().map(|(name, ..)| name);
+    tables.filter_map(|table| table?.owner.as_ref()).chain(linked).chain(edited).collect()
 }
 
 impl Routes {
-    pub(super) fn new(site: Arc<SiteView>, hosts: BTreeMap<NodeId, Name>) -> Self {
-        let segments = segments(&site);
-        let (outward, inward) = (HashMap::new(), BTreeMap::new());
-        Self { site, hosts, outward, inward, segments }
+    pub(super) fn new(site: Arc<SiteView>, hosts: Members) -> Self {
+        Self {
+            site,
+            hosts,
+            outward: HashMap::new(),
+            inward: BTreeMap::new(),
+            spaces: BTreeMap::new(),
+        }
     }
 
     pub(super) fn site(&self) -> &Arc<SiteView> {
@@ -88,25 +94,30 @@ impl Routes {
     /// now be anywhere.
     pub(super) fn follow(
         &mut self,
-        (site, hosts): (Arc<SiteView>, BTreeMap<NodeId, Name>),
+        (site, hosts): (Arc<SiteView>, Members),
         registry: &Registry,
     ) -> BTreeSet<DomainId> {
-        self.segments = segments(&site);
+        let mut spaces: BTreeSet<DomainId> =
+            if hosts == self.hosts && site.topology.trunks == self.site.topology.trunks {
+                let bridges = changed_bridges(&self.site, &site).into_iter();
+                bridges.filter_map(|bridge| self.spaces.get(bridge)).flatten().copied().collect()
+            } else {
+                self.inward.keys().copied().collect()
+            };
         (self.site, self.hosts) = (site, hosts);
         self.outward.clear();
-        let before = std::mem::take(&mut self.inward);
-        let mut changed = BTreeSet::new();
-        for (space, inward) in before {
-            let now = self.look_up(space, registry);
-            if now != inward {
-                changed.insert(space);
-            }
-            self.inward.insert(space, now);
-        }
-        changed
+        spaces.retain(|space| {
+            let Some(before) = self.inward.remove(space) else { return false };
+            let mut now = self.look_up(*space, registry);
+            let member =
+                |host: &NodeId| (*host, member_of_host(&self.site, &self.hosts, now.fid, *host));
+            now.members = before.members.keys().map(member).collect();
+            *self.inward.entry(*space).or_insert(now) != before
+        });
+        spaces
     }
 
-    pub(super) fn is_of(&self, site: &Arc<SiteView>, hosts: &BTreeMap<NodeId, Name>) -> bool {
+    pub(super) fn is_of(&self, site: &Arc<SiteView>, hosts: &Members) -> bool {
         Arc::ptr_eq(&self.site, site) && self.hosts == *hosts
     }
 
@@ -151,13 +162,21 @@ impl Routes {
         Some(Outward { space, places })
     }
 
-    /// Where the stations of a space are in the MAC table.
-    pub(super) fn inward(&mut self, space: DomainId, registry: &Registry) -> &Inward {
+    /// Where the stations that `owner` announces in a space are in the MAC table.
+    pub(super) fn inward(
+        &mut self,
+        space: DomainId,
+        owner: NodeId,
+        registry: &Registry,
+    ) -> Option<&Inward> {
         if !self.inward.contains_key(&space) {
-            let inward = self.look_up(space, registry);
-            self.inward.insert(space, inward);
+            self.spaces.entry(registry.domain_of(space)?.bridge.clone()).or_default().push(space);
+            self.inward.insert(space, self.look_up(space, registry));
         }
-        &self.inward[&space]
+        let inward = self.inward.get_mut(&space)?;
+        let member = || member_of_host(&self.site, &self.hosts, inward.fid, owner);
+        inward.members.entry(owner).or_insert_with(member);
+        Some(inward)
     }
 
     /// Whether a member of a space that was looked up is a segment.
@@ -179,7 +198,7 @@ impl Routes {
         let route = |member: MemberId| Some(members.get(member.index())?.route);
         inward
             .fid
-            .filter(|_| inward.members.get(&host).is_some_and(|host| route(*host) == route(member)))
+            .filter(|_| inward.member(host, None).is_some_and(|host| route(host) == route(member)))
     }
 
     fn look_up(&self, space: DomainId, registry: &Registry) -> Inward {
@@ -192,24 +211,21 @@ impl Routes {
             (is_shared && !(is_plain && space.payload_vid.is_some())).then_some(fid)
         });
         let domain = fid.and_then(|fid| site.numbering.domain_of(fid)).map(|(domain, _)| domain);
-        // Not whatever is reached by a tunnel to the host: so are segments that it forwards.
-        let own =
-            |name: &Name| site.numbering.member_of(domain?, &Place::Peer(Name::of_peer(name)));
-        let members =
-            self.hosts.iter().filter_map(|(node, name)| Some((*node, own(name)?))).collect();
         let segments = domain.map_or_else(BTreeMap::new, |domain| self.segments_by_trunk(domain));
-        Inward { fid, members, segments }
+        Inward { fid, members: BTreeMap::new(), segments }
     }
 
     fn segments_by_trunk(&self, domain: &Domain) -> BTreeMap<Name, MemberId> {
         let site = &self.site;
-        let links = self.segments.get(domain.owner()).map_or(&[][..], Vec::as_slice);
+        let index = site.topology.index();
+        let links = || index.links_of_bridge(domain.owner());
+        let trunks = links().flat_map(|key| index.trunks_of_gateway(&key.gateway_bridge));
         let mut by_trunk = BTreeMap::new();
-        for trunk in site.topology.trunks.values() {
+        for trunk in trunks.filter_map(|trunk| site.topology.trunks.get(trunk)) {
             let leads_to = |key: &&LinkKey| {
                 key.gateway_bridge == trunk.gateway_bridge && trunk.allows(key.vid)
             };
-            let mut keys = links.iter().filter(leads_to);
+            let mut keys = links().filter(leads_to);
             if let (Some(key), None) = (keys.next(), keys.next())
                 && let Some(member) = self.member_of_segment(domain, key)
             {
@@ -227,17 +243,15 @@ impl Routes {
         let segment = numbering.member_of(domain, &Place::segment(key));
         segment.or_else(|| Place::trunks_of(topology, key).any(is_here).then_some(NOWHERE))
     }
+}
 
-    /// The ports of this host that are in a learning domain.
-    pub(super) fn ports(site: &SiteView) -> BTreeSet<Name> {
-        let members = site.tables.fids.iter().flat_map(|fid| &fid.members);
-        let used: BTreeSet<u16> = members
-            .filter_map(|member| match &member.route {
-                MemberRoute::Port { port, .. } => Some(port.0),
-                MemberRoute::Retired | MemberRoute::Tunnel { .. } => None,
-            })
-            .collect();
-        let name = |port: u16| Some(site.tables.ports.get(usize::from(port))?.name.clone());
-        used.into_iter().filter_map(name).collect()
-    }
+/// Not whatever is reached by a tunnel to the host: so are segments that it forwards.
+fn member_of_host(
+    site: &SiteView,
+    hosts: &Members,
+    fid: Option<Fid>,
+    host: NodeId,
+) -> Option<MemberId> {
+    let (domain, _) = site.numbering.domain_of(fid?)?;
+    site.numbering.member_of(domain, &Place::Peer(Name::of_peer(&hosts.get(host)?.name)))
 }

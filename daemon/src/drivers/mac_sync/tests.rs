@@ -1,9 +1,9 @@
 //! Two hosts, of which one is real: its table, its site and its bridge. The other one is a registry.
 
-use std::collections::BTreeSet;
 use std::sync::atomic::AtomicU64;
 
 use bridge_model::compile::{Domain, Place, compile};
+use bridge_model::replicated::{Member, MemberRole, NodeId, WallTime};
 use bridge_model::site;
 use bridge_model::types::{Epoch, Fid, IndividualMac, MacAddr, MemberId, VlanId};
 use cluster::macs::{DomainId, Limits, MacDomain, PortId};
@@ -54,8 +54,17 @@ impl Exchange for Own {
         self.received.load(Ordering::Relaxed)
     }
 
-    fn hosts(&self) -> BTreeMap<NodeId, Name> {
-        [(HERE, "gw-a"), (THERE, "gw-b")].map(|(id, name)| (id, name.parse().unwrap())).into()
+    fn hosts(&self) -> Members {
+        let members = [(HERE, "gw-a"), (THERE, "gw-b")].map(|(id, name)| Member {
+            id,
+            name: name.parse().unwrap(),
+            role: MemberRole::Gateway,
+            address: String::new(),
+            key: [0; 32],
+            joined: WallTime(0),
+            incarnation: 0,
+        });
+        Members::new(members, [])
     }
 }
 
@@ -69,7 +78,9 @@ struct World {
 
 fn registry(node: NodeId) -> Registry {
     let mut registry = Registry::new(node, Limits::default());
-    registry.set_peers(&BTreeSet::from([HERE, THERE]));
+    for peer in [HERE, THERE] {
+        registry.add_peer(peer, &["blue", "own"].map(|bridge| bridge.parse().unwrap()));
+    }
     registry.begin(node.0);
     registry
 }

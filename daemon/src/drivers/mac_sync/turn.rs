@@ -4,13 +4,14 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::replicated::NodeId;
-use bridge_model::types::{Fid, IndividualMac, MacAddr, MemberId, Name};
+use bridge_model::replicated::{Members, NodeId};
+use bridge_model::types::{Fid, IndividualMac, MacAddr, MemberId};
 use cluster::macs::{DomainId, Effect, Registry};
 use fwd::{Change, Learner, Shared as Told};
 use parking_lot::MutexGuard;
 
 use super::comparison::Comparison;
+use super::ports::UsedPorts;
 use super::routes::{Route, Routes};
 use super::{Exchange, JOURNAL};
 use crate::state::Shared;
@@ -40,11 +41,10 @@ pub(super) struct Bridge<E> {
     routes: Routes,
     /// The registry that the numbers belong to.
     identity: u64,
-    /// Ports of this host that may have stations.
-    ports: BTreeSet<Name>,
+    ports: UsedPorts,
     effects_seen: Option<u64>,
     looked: Option<Duration>,
-    hosts: BTreeMap<NodeId, Name>,
+    hosts: Members,
     /// The registry is compared with the whole table.
     comparison: Option<Comparison>,
     /// Stations that nobody announces any more, by their segment and the host that has withdrawn them.
@@ -62,16 +62,17 @@ pub(super) struct Bridge<E> {
 impl<E: Exchange> Bridge<E> {
     pub(super) fn new(shared: Arc<Shared>, exchange: E) -> Self {
         shared.learning.lock().learner.keep_changes(JOURNAL);
-        let routes = Routes::new(shared.site(), BTreeMap::new());
+        let routes = Routes::new(shared.site(), Members::default());
+        let ports = UsedPorts::new(shared.site());
         Self {
             shared,
             exchange,
             routes,
             identity: 0,
-            ports: BTreeSet::new(),
+            ports,
             effects_seen: None,
             looked: None,
-            hosts: BTreeMap::new(),
+            hosts: Members::default(),
             comparison: Some(Comparison::default()),
             kept: BTreeMap::new(),
             homeless: BTreeSet::new(),
@@ -125,7 +126,7 @@ impl<E: Exchange> Bridge<E> {
         }
         self.identity = identity;
         self.routes = Routes::new(self.shared.site(), self.hosts.clone());
-        self.ports = Routes::ports(self.routes.site());
+        self.ports = UsedPorts::new(Arc::clone(self.routes.site()));
         (self.comparison, self.effects_seen) = (Some(Comparison::default()), None);
         self.kept.clear();
         self.homeless.clear();
@@ -139,8 +140,7 @@ impl<E: Exchange> Bridge<E> {
         if is_same && !retries {
             return;
         }
-        let ports = Routes::ports(&site);
-        let gone: Vec<Name> = self.ports.difference(&ports).cloned().collect();
+        let gone = self.ports.follow(&site);
         let hosts = self.hosts.clone();
         let mut replay = std::mem::take(&mut self.homeless);
         if !is_same {
@@ -159,7 +159,6 @@ impl<E: Exchange> Bridge<E> {
             }
         });
         if followed.is_some() {
-            self.ports = ports;
             self.effects_seen = None;
         }
     }
@@ -313,7 +312,7 @@ fn resolve(registry: &Registry, routes: &mut Routes, effect: Effect) -> Option<E
         Effect::Remove { domain: space, mac, owner } => (space, mac, owner, None),
     };
     let mac = IndividualMac::try_from(MacAddr::from_u64(mac)).ok()?;
-    let inward = routes.inward(space, registry);
+    let inward = routes.inward(space, owner, registry)?;
     let fid = inward.fid?;
     let member = match place {
         Some(place) => Some(inward.member(owner, registry.port_of(place))?),

@@ -175,17 +175,24 @@ impl Thread {
 
     fn install(&mut self, facts: Facts) {
         let now = self.clock.now();
+        // Most changes leave the underlay alone, and then must not cost a look at every peer.
+        let is_underlay_new = facts.table != self.facts.table;
+        let is_view_new = is_underlay_new || facts.lags != self.facts.lags;
         self.facts = facts;
-        self.underlay.bind_cells(&self.facts.table, &self.live);
-        self.underlay.configure(now, &self.facts.table, &self.links);
-        self.act(now);
+        if is_underlay_new {
+            self.underlay.bind_cells(&self.facts.table, &self.live);
+            self.underlay.configure(now, &self.facts.table, &self.links);
+            self.act(now);
+        }
         self.lags.configure(now, &self.facts.lags, (self.live.lags(), &self.links));
         self.follow_uplink();
         self.lags.hold_shared(now, self.hold());
         self.act_for_lags(now);
         self.configure_passing(now);
         self.suppression.configure(now, &mut self.facts);
-        self.show(now);
+        if is_view_new {
+            self.show(now);
+        }
     }
 
     /// Looks at the way to the other hosts, and reports when it is lost or back. True if anything has changed.
@@ -295,6 +302,10 @@ impl Thread {
             self.expire(now);
         }
         if now.saturating_sub(self.shown) >= SHOW {
+            if self.underlay.set_idle_hosts(self.board.idle_hosts()) {
+                self.underlay.configure(now, &self.facts.table, &self.links);
+                self.act(now);
+            }
             self.show(now);
         }
     }

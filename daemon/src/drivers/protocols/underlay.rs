@@ -30,6 +30,7 @@ pub(super) struct Underlay {
     next_hops: BTreeMap<(UnderlayId, IpAddr), (NextHopKey, Arc<NextHop>)>,
     /// The cells of the peers in the table.
     pub(super) peers: BTreeMap<Name, Arc<PeerCell>>,
+    idle_hosts: Arc<BTreeSet<Name>>,
     pub(super) conflicts: Vec<Conflict>,
     reports: mpsc::Sender<Report>,
 }
@@ -41,6 +42,7 @@ impl Underlay {
             links_up: Vec::new(),
             next_hops: BTreeMap::new(),
             peers: BTreeMap::new(),
+            idle_hosts: Arc::default(),
             conflicts: Vec::new(),
             reports,
         }
@@ -76,6 +78,16 @@ impl Underlay {
     pub(super) fn configure(&mut self, now: Duration, table: &UnderlayTable, links: &Links) {
         self.links_up = table.links.iter().map(|link| links.is_up(link.interface)).collect();
         self.machine.configure(now, table, &self.links_up);
+    }
+
+    /// Returns whether the machine has to be configured again.
+    pub(super) fn set_idle_hosts(&mut self, hosts: Arc<BTreeSet<Name>>) -> bool {
+        let are_others = !Arc::ptr_eq(&self.idle_hosts, &hosts);
+        if are_others {
+            self.machine.set_idle(BTreeSet::clone(&hosts));
+            self.idle_hosts = hosts;
+        }
+        are_others
     }
 
     pub(super) fn has_carrier_changed(&self, table: &UnderlayTable, links: &Links) -> bool {

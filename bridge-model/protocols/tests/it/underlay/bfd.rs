@@ -267,6 +267,36 @@ fn a_peer_that_was_down_counts_as_up_when_it_is_watched_no_more_or_gone() {
 }
 
 #[test]
+fn hosts_that_become_idle_one_after_the_other_part_without_an_alarm() {
+    let (mut world, tables) = established(4, (100, 3));
+    for (host, table) in tables.iter().enumerate() {
+        world.hosts[host].machine.set_idle([table.peers[0].name.clone()].into());
+        world.configure(host, table);
+        world.run(4 * S);
+    }
+    let said = controls(&world, 0).len();
+    world.run(60 * S);
+    assert_eq!(controls(&world, 0).len(), said);
+    for (host, table) in tables.iter().enumerate() {
+        assert_eq!((changes(&world, host), world.view(host).bfd), (vec![], None));
+        world.hosts[host].machine.set_idle([].into());
+        world.configure(host, table);
+        world.run(4 * S);
+    }
+    assert!(both_up(&world));
+}
+
+#[test]
+fn a_peer_that_was_down_counts_as_up_when_it_becomes_idle() {
+    let (mut world, [table, _]) = established(4, (100, 3));
+    world.hosts[1].is_running = false;
+    world.run(S);
+    world.hosts[0].machine.set_idle([table.peers[0].name.clone()].into());
+    world.configure(0, &table);
+    assert_eq!(changes(&world, 0), [down(2, Diagnostic::TIME_EXPIRED), up(2)]);
+}
+
+#[test]
 fn a_daemon_that_ends_takes_leave() {
     let (mut world, _) = established(4, (1000, 10));
     let now = world.now;

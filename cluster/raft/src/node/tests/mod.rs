@@ -1,6 +1,7 @@
 //! A node among others.
 
 mod group_commit;
+mod many;
 mod net;
 mod versions;
 
