@@ -4,6 +4,7 @@ import json
 import pathlib
 import shutil
 import subprocess
+import time
 
 from .fabric import Leg
 from .netns import PATIENCE, Lab, LabError, run, run_ahead, wait_until
@@ -80,11 +81,16 @@ class GoBgp:
                            "afi-safis": [{"config": {"afi-safi-name": "l2vpn-evpn"}}]}]}))
         lab.spawn(leg.namespace, "gobgpd", "-t", "json", "-f", file, "--api-hosts", "127.0.0.1:50051", "--pprof-disable",
                   stdout=subprocess.DEVNULL)
-        if not wait_until(lambda: lab.execute(leg.namespace, "gobgp", "neighbor", check=False).returncode == 0, PATIENCE, 0.2):
-            raise LabError("gobgpd did not start")
 
     def rib(self, command: str) -> str:
-        return str(self._lab.execute(self._namespace, "gobgp", "global", "rib", "-a", "evpn", *command.split()).stdout)
+        deadline = time.monotonic() + PATIENCE
+        while True:
+            try:
+                return str(self._lab.execute(self._namespace, "gobgp", "global", "rib", "-a", "evpn", *command.split()).stdout)
+            except LabError as error:
+                # The client gives the daemon one second to accept it.
+                if "deadline exceeded" not in str(error) or time.monotonic() > deadline:
+                    raise
 
     def routes(self, next_hop: str) -> list[str]:
         """The lines of its table that have this next hop."""

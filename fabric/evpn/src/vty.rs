@@ -31,10 +31,12 @@ pub(crate) async fn watch(run_dir: &Path, probes: Sender<Probe>) -> Infallible {
 async fn follow(run_dir: &Path, probes: &Sender<Probe>) -> Result<Infallible, String> {
     let mut zebra = Vty::connect(run_dir, "zebra").await?;
     let mut bgpd = Vty::connect(run_dir, "bgpd").await?;
+    let evpn = zebra.ask(b"show evpn json\0").await?;
+    if !serde_json::from_slice::<Value>(&evpn).is_ok_and(|evpn| evpn.get("numVnis").is_some()) {
+        return Err("EVPN is off in FRR; `sluice fabric frr` prints a configuration".into());
+    }
     loop {
-        let answer = timeout(PATIENCE, bgpd.ask(b"show bgp l2vpn evpn summary json\0")).await;
-        let answer = answer.unwrap_or_else(|elapsed| Err(elapsed.into()));
-        let answer = answer.map_err(|error| fault(&bgpd.path, &error))?;
+        let answer = bgpd.ask(b"show bgp l2vpn evpn summary json\0").await?;
         // Without a BGP instance, some versions answer in plain text.
         let _ = probes.send(Ok(neighbors(&answer).unwrap_or_default())).await;
         tokio::select! {
@@ -58,7 +60,14 @@ impl Vty {
         Ok(Self { path, stream })
     }
 
-    async fn ask(&mut self, command: &[u8]) -> io::Result<Vec<u8>> {
+    async fn ask(&mut self, command: &[u8]) -> Result<Vec<u8>, String> {
+        let answer = timeout(PATIENCE, self.exchange(command)).await;
+        answer
+            .unwrap_or_else(|elapsed| Err(elapsed.into()))
+            .map_err(|error| fault(&self.path, &error))
+    }
+
+    async fn exchange(&mut self, command: &[u8]) -> io::Result<Vec<u8>> {
         self.stream.write_all(command).await?;
         let mut answer = Vec::new();
         while answer.len() < MAX_ANSWER_LEN {

@@ -99,8 +99,8 @@ class Scene:
         self.shell("ip link delete theirs")
         self.frr.configure(self.gateway.cli("fabric", "frr", "--asn", "65001", "--external", "--neighbor", "tap0").stdout)
         wait_up(self.gateway)
-        addresses = self.shell("ip -o address show group 21324")
-        self.report.check("the mirror's devices have no addresses", not addresses, addresses)
+        addresses = self.shell("ip address show group 21324")
+        self.report.check("the mirror's devices have no addresses", "slbr" in addresses and "inet" not in addresses, addresses)
 
     def routes(self) -> None:
         report, gateway, (first, second) = self.report, self.gateway, _LEAVES

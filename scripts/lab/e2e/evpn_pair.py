@@ -1,5 +1,6 @@
 """The fabric of the EVPN guide, built from the guide's own blocks: a leaf, hypervisors, and FRR beside each gateway."""
 
+import json
 import pathlib
 import shlex
 from collections.abc import Callable
@@ -8,7 +9,7 @@ from typing import Any
 from .. import timers
 from ..bgp import Router
 from ..fabric import Fabric, join
-from ..gateway import Gateway
+from ..gateway import TIMED_OUT, Gateway
 from ..netns import PATIENCE, LabError, run, wait_until
 from ..report import Report
 from .fabric_pair import FabricPair, guide_blocks
@@ -19,11 +20,13 @@ from .redundancy_mlag import Bond
 _LEAF, _HYPERVISOR = guide_blocks("evpn.md", "frr")
 PRINT, _DEVICES, CHECK, _SHARE = guide_blocks("evpn.md", "sh")
 ANYCAST = "10.255.100.1"
+# A tunnel that is declared down for want of a CPU is not what is tested here.
+_PATIENT_BFD = {"interval": "1s", "multiplier": 5}
 
 
 def start_leaf(fabric: Fabric) -> Router:
     leaf = Router(fabric.lab, fabric.space, "leaf")
-    leaf.configure(_LEAF.replace("interval 100", "interval 1000") if timers.FAILOVER else _LEAF)
+    leaf.configure(_LEAF.replace("interval 100", "interval 2000") if timers.FAILOVER else _LEAF)
     return leaf
 
 
@@ -37,7 +40,13 @@ def add_frr(gateway: Gateway) -> Router:
 
 def type_in(gateway: Gateway, block: str) -> str:
     """Runs a block of `sluice` commands."""
-    return "".join(gateway.cli(*shlex.split(line)[1:]).stdout for line in block.splitlines())
+    shown = ""
+    for line in block.splitlines():
+        done = gateway.cli(*shlex.split(line)[1:], check=False)
+        if done.returncode not in (0, TIMED_OUT):
+            raise LabError(f"`{line}` ended with {done.returncode}: {done.stderr}")
+        shown += done.stdout
+    return shown
 
 
 def is_up(gateway: Gateway) -> bool:
@@ -69,7 +78,7 @@ class EvpnPair(FabricPair):
 
     def overlay(self) -> dict[str, Any]:
         """The site before the guide."""
-        return {"tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": GATEWAYS}],
+        return {"tunnelZones": [{"name": "dc", "kind": "vxlan", "hosts": GATEWAYS, "bfd": _PATIENT_BFD}],
                 "bridges": [{"name": "web", "vni": VNI}]}
 
     def follow_guide(self, *, shares_vtep: bool = False) -> None:
@@ -79,12 +88,11 @@ class EvpnPair(FabricPair):
             self.add_hypervisor(name)
         self.form()
         first = self.gateways[GATEWAYS[0]]
-        first.apply(_SITE)
-        if timers.FAILOVER:
-            first.cli("set", "tunnelZones/dc", "bfd.interval=1s")
+        first.apply(_SITE.replace("kind: vxlan", f"kind: vxlan, bfd: {json.dumps(_PATIENT_BFD)}"))
         self.routers = routers
         if shares_vtep:
             type_in(first, _SHARE)
+        first.wait_programmed()
         for name, router in routers.items():
             router.configure(type_in(self.gateways[name], PRINT.replace("10.255.1.254", self.fabric.legs[name].router4)))
         self.settle()

@@ -21,7 +21,7 @@ pub(crate) struct Neighbor {
     pub sent: u64,
 }
 
-/// FRR's sessions, or why it does not tell.
+/// FRR's sessions, or why it does not follow the mirror.
 pub(crate) type Probe = Result<Vec<Neighbor>, String>;
 
 #[derive(Clone, Copy, Debug, Default)]

@@ -1,4 +1,7 @@
 //! From the host to the kernel: the mirrors' devices, local MACs and the anycast address.
+//!
+//! While bgpd is away, zebra keeps its local MACs and VNIs but ignores the kernel. It would advertise for good what was removed
+//! meanwhile, and draw the traffic of a VLAN that has moved. So MACs and removals wait until FRR follows the mirror again.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::IpAddr;
@@ -7,9 +10,9 @@ use std::time::Duration;
 use bridge_model::types::{IndividualMac, Vni};
 use nix::errno::Errno;
 
-use super::Adapter;
 use super::mirror::Side;
-use crate::kernel::{Device, Endpoint, Request, Role};
+use super::{Adapter, Probe};
+use crate::kernel::{Device, Endpoint, IfIndex, Request, Role};
 
 /// A device takes the kernel milliseconds, during which MACs and BGP's health have to wait.
 const DEVICE_REQUESTS_PER_TURN: usize = 12;
@@ -24,6 +27,9 @@ pub(super) struct State {
     /// Local MACs that are newer than any route. Only these displace a remote entry, or two VTEPs would outbid each other forever.
     fresh: BTreeSet<(Vni, IndividualMac)>,
     pending: BTreeSet<(Vni, IndividualMac)>,
+    is_followed: bool,
+    /// Withdrawn since the last probe, and since the one before. FRR may have missed these.
+    unconfirmed: [Vec<(Vni, IndividualMac)>; 2],
     /// What is left alone until `retry_at`: VNIs, and `None` for the anycast address.
     refused: BTreeSet<Option<Vni>>,
     retry_at: Duration,
@@ -67,6 +73,29 @@ impl Adapter {
         self.site.is_some() && !(self.changed.devices.is_empty() && self.export.pending.is_empty())
     }
 
+    pub(super) fn note_probe(&mut self, probe: &Probe) {
+        let export = &mut self.export;
+        if probe.is_ok() {
+            export.unconfirmed = [Vec::new(), std::mem::take(&mut export.unconfirmed[0])];
+            if !export.is_followed {
+                export.pending.extend(self.mirror.local_macs());
+                self.changed.devices.extend(self.mirror.vnis());
+            }
+        }
+        export.is_followed = probe.is_ok();
+    }
+
+    /// Puts back the MACs whose withdrawal FRR may have missed, so that it can be repeated.
+    fn restore_unconfirmed(&mut self) -> Vec<Request> {
+        let macs = std::mem::take(&mut self.export.unconfirmed).into_iter().flatten();
+        macs.filter_map(|(vni, mac)| Some(Request::Advertise(vni, self.port(vni)?, mac))).collect()
+    }
+
+    fn port(&self, vni: Vni) -> Option<IfIndex> {
+        let port = Device(vni, Role::Port);
+        Some(self.mirror.link(port).filter(|_| self.is_enabled(port))?.index)
+    }
+
     /// The next steps. The notifications that they cause lead to further ones.
     pub(crate) fn requests(&mut self, now: Duration) -> Vec<Request> {
         if self.site.is_none() {
@@ -74,6 +103,9 @@ impl Adapter {
         }
         self.retry(now);
         let mut requests = self.anycast_requests();
+        if !self.export.is_followed {
+            requests.extend(self.restore_unconfirmed());
+        }
         let mut devices = Vec::new();
         while devices.len() < DEVICE_REQUESTS_PER_TURN
             && let Some(vni) = self.changed.devices.pop_first()
@@ -84,7 +116,9 @@ impl Adapter {
                     let macs = self.export.local.get(&vni).into_iter().flatten();
                     self.export.pending.extend(macs.map(|mac| (vni, *mac)));
                 }
-                devices.extend(steps);
+                devices.extend(
+                    steps.into_iter().filter(|step| self.export.is_followed || !step.is_removal()),
+                );
             }
         }
         for _ in 0..MACS_PER_TURN {
@@ -198,12 +232,14 @@ impl Adapter {
     }
 
     fn mac_request(&mut self, vni: Vni, mac: IndividualMac) -> Option<Request> {
-        let port = Device(vni, Role::Port);
-        let port = self.mirror.link(port).filter(|_| self.is_enabled(port))?.index;
+        let port = self.port(vni).filter(|_| self.export.is_followed)?;
         let side = self.mirror.side(vni, mac);
         if !self.export.is_local(vni, mac) {
-            return (side == Some(Side::Local) && self.export.is_complete)
-                .then_some(Request::Withdraw(vni, port, mac));
+            if side != Some(Side::Local) || !self.export.is_complete {
+                return None;
+            }
+            self.export.unconfirmed[0].push((vni, mac));
+            return Some(Request::Withdraw(vni, port, mac));
         }
         let is_fresh = self.export.fresh.remove(&(vni, mac));
         (side.is_none() || side == Some(Side::Remote) && is_fresh)

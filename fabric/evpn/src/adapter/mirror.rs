@@ -58,6 +58,10 @@ impl Mirror {
         self.devices.get(&device)
     }
 
+    pub(super) fn vnis(&self) -> impl Iterator<Item = Vni> {
+        self.devices.keys().map(|device| device.0)
+    }
+
     pub(super) fn index_of(&self, name: &str) -> Option<IfIndex> {
         self.others.iter().find(|(_, other)| *other == name).map(|(index, _)| *index)
     }
@@ -105,7 +109,7 @@ impl Mirror {
     /// Marks everything as changed.
     pub(super) fn touch(&self, changed: &mut Changed) {
         changed.routes = true;
-        changed.devices.extend(self.devices.keys().map(|device| device.0));
+        changed.devices.extend(self.vnis());
         for (vni, tables) in &self.tables {
             tables.touch(*vni, changed);
         }

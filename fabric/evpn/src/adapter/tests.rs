@@ -223,6 +223,22 @@ fn a_local_mac_that_somebody_deletes_is_put_back_and_leaves_no_withdrawal_waitin
 }
 
 #[test]
+fn a_withdrawal_that_zebra_may_have_missed_is_repeated_when_bgpd_is_back() {
+    let mut rig = Rig::up();
+    let advertise = rig.event(Event::Mac(vni(), mac()));
+    let withdraw = [Request::Withdraw(vni(), PORT, mac())];
+    rig.add([bridged(PORT)]);
+    assert_eq!(rig.event(Event::MacGone(vni(), mac())), withdraw);
+    rig.delete([bridged(PORT)]);
+    rig.probe(Err("gone".into()));
+    assert_eq!(rig.requests(), advertise);
+    rig.add([bridged(PORT)]);
+    assert_eq!(rig.requests(), []);
+    rig.probe(Ok(Vec::new()));
+    assert_eq!(rig.requests(), withdraw);
+}
+
+#[test]
 fn a_sticky_mac_stays_where_it_is() {
     let mut rig = Rig::up();
     rig.add([Object::Entry(VXLAN, Entry::Bridged { mac: mac(), is_sticky: true })]);
@@ -232,6 +248,7 @@ fn a_sticky_mac_stays_where_it_is() {
 #[test]
 fn the_macs_of_an_earlier_run_stay_until_the_host_has_told_all() {
     let mut rig = Rig::restarted();
+    rig.well_for(STEP);
     rig.add([bridged(PORT)]);
     assert_eq!(rig.requests(), []);
     assert_eq!(rig.event(Event::Synced), [Request::Withdraw(vni(), PORT, mac())]);
@@ -281,6 +298,7 @@ fn a_foreign_device_with_a_mirrors_name_is_reported_and_left_alone() {
     assert_eq!(rig.requests(), []);
     rig.now += RETRY;
     assert_eq!(rig.requests(), [create]);
+    rig.well_for(STEP);
     let without = Site { bridges: [].into(), ..site() };
     assert_eq!(
         rig.event(Event::Site(without)),
