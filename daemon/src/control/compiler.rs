@@ -51,7 +51,7 @@ pub(super) struct Compiler {
     shared: Arc<Shared>,
     pub(super) numbering: Numbering,
     pub(super) slots: CounterSlots,
-    ticks_per_second: u64,
+    pub(super) ticks_per_second: u64,
     /// What the next compile starts from: the running site, once this thread has compiled one.
     running: Option<Compilation>,
     /// The site that was checked last, until something is published or a number is free again.
