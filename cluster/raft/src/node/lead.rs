@@ -22,6 +22,7 @@ const LEARNER_STRIDE: u64 = 5;
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut silent_until: Option<Instant> = None;
     let mut heard_at = Instant::now();
+    let (mut unflushed, mut flushed_at) = (None, Instant::now());
     let mut beats = JoinSet::new();
     for turn in 0_u64.. {
         tokio::time::sleep(shared.timing.heartbeat).await;
@@ -66,8 +67,14 @@ pub(super) async fn run(shared: Arc<Shared>) {
             }
             None => None,
         };
-        shared.links.muted.store(silent_until.is_some(), Ordering::Relaxed);
-        if silent_until.is_some() {
+        let first = shared.store.first_unflushed();
+        if first.is_none() || first != unflushed {
+            (unflushed, flushed_at) = (first, Instant::now());
+        }
+        // A leader whose disk hangs commits nothing, and must not keep the others from an election.
+        let is_silent = silent_until.is_some() || flushed_at.elapsed() > shared.timing.election_max;
+        shared.links.muted.store(is_silent, Ordering::Relaxed);
+        if is_silent {
             continue;
         }
         let learners = metrics.membership_config.membership().learner_ids().count();

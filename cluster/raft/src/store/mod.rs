@@ -347,6 +347,11 @@ impl Store {
         self.append(entries, done.clone()).inspect_err(|why| done(Err(why.clone())))
     }
 
+    /// The oldest entry that is ahead of the disk.
+    pub(crate) fn first_unflushed(&self) -> Option<u64> {
+        self.inner.unflushed.first()
+    }
+
     /// Waits until none of these entries is ahead of the disk.
     pub(crate) async fn flushed(&self, entries: &[Entry]) -> Result<(), StoreError> {
         let Some(last) = entries.last() else { return Ok(()) };

@@ -34,6 +34,11 @@ impl Unflushed {
         }
     }
 
+    /// The oldest of them.
+    pub(super) fn first(&self) -> Option<u64> {
+        self.0.borrow().as_ref().ok()?.first().copied()
+    }
+
     /// Waits until every entry up to `index` is on disk.
     pub(super) async fn wait(&self, index: u64) -> Result<(), StoreError> {
         let mut appends = self.0.subscribe();

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bridge_model::replicated::MemberRole;
 use tokio::task::JoinSet;
 
-use super::net::{Lab, author, new_bridge};
+use super::net::{Lab, author, leads, new_bridge};
 use crate::node::Timing;
 use crate::store::Execution;
 
@@ -60,5 +60,31 @@ async fn commands_whose_flush_fails_are_not_acknowledged_and_take_effect_nowhere
 
     assert!(!clients.join_all().await.contains(&true));
     assert_eq!((bridges(&lab, 1), bridges(&lab, learner)), (0, 0));
+    lab.stop().await;
+}
+
+#[tokio::test]
+async fn a_leader_whose_disk_hangs_is_replaced_although_its_reads_reach_the_others() {
+    let timing = Timing { patience: Duration::from_secs(60), ..Timing::default() };
+    let mut lab = Lab::on(Execution::Thread, timing).await;
+    let ids = [1, lab.join(MemberRole::Gateway).await, lab.join(MemberRole::Gateway).await];
+    lab.until_voters(ids).await;
+    lab.until_same().await;
+    let old = lab.leader().await;
+    let node = &lab.nodes[&old];
+    lab.disks[&old].hold_syncs(true);
+
+    let reads = async {
+        while !lab.nodes.iter().any(|(id, other)| *id != old && leads(&other.status(), *id)) {
+            let _ = tokio::time::timeout(timing.heartbeat, node.read()).await;
+            tokio::time::sleep(timing.heartbeat).await;
+        }
+    };
+    let write =
+        tokio::time::timeout(timing.heartbeat, node.propose(new_bridge("b"), author(), None));
+    let (written, replaced) = tokio::join!(write, tokio::time::timeout(timing.patience, reads));
+    lab.disks[&old].hold_syncs(false);
+
+    assert!(written.is_err() && replaced.is_ok());
     lab.stop().await;
 }
