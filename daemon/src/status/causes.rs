@@ -271,11 +271,13 @@ impl<'a> Blame<'a> {
 
     fn static_macs(&mut self) {
         let site = self.facts.site;
-        let (ports, peers) = (&site.ports, &site.tables.underlay.peers);
+        let ports = &site.ports;
+        let mut peers: Vec<_> = site.tables.underlay.peers.iter().collect();
+        peers.sort_by(|a, b| a.name.cmp(&b.name));
         for note in &site.notes {
             let Note::StaticNotInForce { entry, port } = note else { continue };
             let local = ports.binary_search_by(|one| one.name.cmp(port)).ok();
-            let remote = peers.iter().position(|one| one.name == *port);
+            let remote = peers.binary_search_by(|one| one.name.cmp(port)).ok();
             let cause = local.and_then(|at| self.port(ports.get(at)?));
             let cause = cause.or_else(|| self.tunnel(peers.get(remote?)?));
             self.explain(Reason::NotActive, &entry.to_string(), cause);

@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
-use bridge_model::compile::{Link, UnderlayTable};
-use bridge_model::types::Name;
+use bridge_model::compile::{Link, PeerTable, UnderlayTable};
+use bridge_model::types::{Name, SharedVec};
 use failover::gateway::{Action, Event, LagHold, Peer, Underlay};
 use fwd::underlay::PeerCell;
 use protocols::lacp::Hold;
@@ -22,6 +22,9 @@ pub(super) struct Uplink {
     was_answered: bool,
     /// The gateway was last shown a healthy underlay.
     is_healthy: bool,
+    /// The peers of the last look, and whether BFD watches any of them.
+    peers: SharedVec<PeerTable>,
+    has_bfd: bool,
 }
 
 impl Uplink {
@@ -47,11 +50,16 @@ impl Uplink {
             is_watched: peer.bfd.is_some(),
             is_up: cells.get(&peer.name).is_none_or(|cell| cell.is_up()),
         });
+        if self.peers != table.peers {
+            self.has_bfd = table.peers.iter().any(|peer| peer.bfd.is_some());
+        }
+        self.peers.clone_from(&table.peers);
         // This runs every millisecond, so a healthy turn stops at the first peer and takes no lock.
+        let reaches_peer =
+            !self.has_bfd && peers.clone().any(|peer| peer.is_up) || !Peer::are_lost(peers.clone());
         let has_started = self.was_answered || table.peers.is_empty();
         let controller = if keeper.is_controller_down() { Link::Down } else { Link::Up };
-        let is_healthy =
-            has_started && controller == Link::Up && !is_dark && !Peer::are_lost(peers.clone());
+        let is_healthy = has_started && controller == Link::Up && !is_dark && reaches_peer;
         if std::mem::replace(&mut self.is_healthy, is_healthy) && is_healthy && self.hold.is_none()
         {
             return;
