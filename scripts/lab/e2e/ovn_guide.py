@@ -26,9 +26,8 @@ def run(report: Report) -> None:
         _guests(report, pair)
         _bad_rows(report, pair)
         _new_database(report, pair)
-        pair.operator("To pin the VNI")
-        pair.reaches("with the VNI pinned", "hv-1", 11)
         _reused_vni(report, pair)
+        _pinned_vni(pair)
 
 
 def _units(report: Report, pair: OvnPair) -> None:
@@ -109,7 +108,8 @@ def _new_database(report: Report, pair: OvnPair) -> None:
 def _reused_vni(report: Report, pair: OvnPair) -> None:
     """`old` is deleted and `new` gets its VNI, while the DF of `old` hears nothing of it and the other gateway does."""
     first, central = pair.gateways[GATEWAYS[0]], pair.central
-    vids = {"old": 200, "new": 300}
+    # Enough for each gateway to get one.
+    vids = {f"net{vid}": vid for vid in range(200, 208)}
     first.apply(json.dumps({"bridges": [{"name": name} for name in vids],
                             "vlanLinks": [{"gatewayBridge": "gw", "vid": vid, "bridge": name} for name, vid in vids.items()]}))
 
@@ -119,33 +119,46 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
         pair.bind(network)
         pair.chassis["hv-2"].plug(f"vm-{network}")
         return central.vni(network)
-    vni = create("old")
-    pair.reaches("a second network", "hv-2", 14, vids["old"])
+    first.wait_programmed()
+    old, new = (next(name for name, vid in vids.items() if _forwarder(pair, vid) == gateway) for gateway in GATEWAYS)
+    vni = create(old)
+    pair.reaches("a second network", "hv-2", 14, vids[old])
     report.check("a bridge that is in no network is a condition", first.wait_reason("CONTROLLER_PROBLEM"), first.reasons())
-    forwarders = [_forwarder(pair, vid) for vid in vids.values()]
-    start = pair.vteps[forwarders[0]].stop_database()
+    start = pair.vteps[first.name].stop_database()
     pair.chassis["hv-2"].unplug()
-    central.nbctl("ls-del", "old")
+    central.nbctl("ls-del", old)
+    # Or the next guest, which has the same device, would begin in the old network.
+    report.check("the hypervisor forgets the deleted network", wait_until(
+        lambda: not pair.chassis["hv-2"].run("ovs-ofctl", "--no-stats", "dump-flows", "br-int", f"metadata={vni}"), PATIENCE, 0.2))
     streams = Tally(pair.lab, "reuse", {
-        "old": Way((pair.stations, "server"), vids["old"], "old"),
+        "old": Way((pair.stations, "server"), vids[old], "old"),
         "new": Way((pair.stations, "hv-2"), None, "server"),
-    }, {"old": Place(pair.segment, "server", vids["old"]), "server": Place(pair.stations, "server", vids["new"]),
+    }, {"old": Place(pair.segment, "server", vids[old]), "server": Place(pair.stations, "server", vids[new]),
         "guest": Place(pair.stations, "hv-2")})
-    report.check("OVN gives the VNI to the next network, which has the other DF",
-                 create("new") == vni and set(forwarders) == set(GATEWAYS), forwarders)
+    report.check("OVN gives the VNI to the next network", create(new) == vni)
     report.check("the new network works while a gateway is behind", streams.wait_flow(2, PATIENCE, streams.mark()))
     start()
     pair.settle()
     report.check("and when it has caught up", streams.wait_flow(2, PATIENCE, streams.mark()))
     streams.stop()
-    outcomes = [streams.outcome(way) for way in vids]
+    outcomes = [streams.outcome(way) for way in streams.ways]
     report.check("no frame has crossed between the two", all(one.once for one in outcomes) and not streams.mistagged,
                  (outcomes, streams.mistagged))
-    first.cli("delete", f"vlanLinks/gw/{vids['old']}")
+    first.cli("delete", f"vlanLinks/gw/{vids[old]}")
     report.check("a logical switch goes with its VLAN link", wait_until(
-        lambda: all(vtep.ctl("list-ls").split() == ["new", "web"] for vtep in pair.vteps.values()), PATIENCE, 0.2))
+        lambda: all(set(vtep.ctl("list-ls").split()) == {*vids, "web"} - {old} for vtep in pair.vteps.values()), PATIENCE, 0.2))
+
+
+def _pinned_vni(pair: OvnPair) -> None:
+    pair.operator("To pin the VNI")
+    pair.settle()
+    pair.reaches("with the VNI pinned", "hv-1", 11)
+    name = next(name for name in GATEWAYS if name != _forwarder(pair, VID))
+    pair.gateways[name].cli("set", f"accessPorts/p-{name}", "bridge=web")
+    pair.reaches("an access port of the gateway that stands by", name, 15)
 
 
 def _forwarder(pair: OvnPair, vid: int) -> str:
     return next(name for name, gateway in pair.gateways.items()
-                if any(str(vid) in str(port.get("forwardingVids")) for port in gateway.json("ports")["ports"]))
+                for port in gateway.json("ports")["ports"]
+                for span in port.get("forwardingVids", ()) if span["first"] <= vid <= span["last"])
