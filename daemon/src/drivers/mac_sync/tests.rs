@@ -5,7 +5,7 @@ use std::sync::atomic::AtomicU64;
 use bridge_model::compile::{Domain, Place, compile};
 use bridge_model::replicated::{Member, MemberRole, NodeId, WallTime};
 use bridge_model::site;
-use bridge_model::types::{Epoch, Fid, IndividualMac, MacAddr, MemberId, VlanId};
+use bridge_model::types::{Epoch, Fid, IndividualMac, MacAddr, MemberId, Name, VlanId};
 use cluster::macs::{DomainId, Limits, MacDomain, PortId};
 use fwd::Image;
 use fwd::mac::LearnEvent;
