@@ -205,6 +205,8 @@ impl Gateway {
         };
         let running = self.standby.widened(Some(compiled)).unwrap_or_else(|| compiled.clone());
         vids::keep(&mut gained, &running.open);
+        // If no other gate is open, this round makes up for any lapse, and the compile need not start the rounds again.
+        self.has_lapsed &= gained != running.open;
         self.announce_at_once(now, gained);
         self.record_takeovers(now, &running);
     }

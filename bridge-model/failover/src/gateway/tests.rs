@@ -230,6 +230,23 @@ fn a_takeover_outlasts_tables_that_were_compiled_before_it_and_not_its_generatio
 }
 
 #[test]
+fn case_67_the_compile_after_a_takeover_does_not_start_the_announcements_again() {
+    let mut bench = Bench::new();
+    bench.commit(paired(7), None);
+    bench.set_gate(10, Duration::ZERO);
+    assert!(bench.compile().is_empty());
+    bench.publish();
+    bench.set_gate(20, LEASE);
+    bench.settle();
+
+    bench.gateway.handle(NOW, Event::Poll);
+    let host = Host { topology: &bench.topology, view: &bench.view };
+    let actions = bench.gateway.handle(NOW, Event::Workers { host, have_emptied_queues: true });
+
+    assert!(matches!(actions[..], [Action::Compile(_)]), "{actions:?}");
+}
+
+#[test]
 fn another_host_sends_to_the_backup_exactly_while_only_the_forwarder_has_failed() {
     let mut bench = Bench::of("w", "p0", None);
     bench.commit(paired(7), None);
