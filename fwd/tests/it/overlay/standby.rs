@@ -75,6 +75,7 @@ fn pair((mode, trunks): (&str, &str), backup: NodeId, peers_down: &[&str]) -> Pa
         ([name("bond")].into(), peers_down.iter().copied().map(name).collect());
     let view = HostView { leases: Some(leases), lags_up, peers_down, ..generate::view() };
     let mut pair = Pair::of(site::parse("site.yaml", &text).unwrap(), view, Isa::detect());
+    pair.set_cells();
     for peer in ["192.0.2.2", "192.0.2.3"] {
         pair.resolve(peer, Some(MacAddr::from_u64(0x0800_0000_0001)));
     }
@@ -146,31 +147,49 @@ fn agree_everywhere(pair: &mut Pair, at: &str) {
     }
 }
 
-#[test]
-fn case_63_standby_entries_do_nothing_before_a_fail_over_and_then_what_the_oracle_says() {
-    for mode in MODES {
-        for (backup, peers_down) in [(HERE, &[][..]), (HERE, &["h2"]), (H3, &[])] {
-            let at = format!("{}, backup {backup}, {peers_down:?} down", mode.0);
-            let mut pair = pair(mode, backup, peers_down);
-            let hello = marked(
-                &pair.bench,
-                "192.0.2.2",
-                (5001, Mark(1).flooded()),
-                &frame(BROADCAST, SERVER, None),
-            );
-            agree(&mut pair, UP, &hello, &at);
-            let floods_to_a_trunk = |pair: &mut Pair| {
-                agree(pair, A2, &frame(BROADCAST, ANN, None), &at).iter().any(|(to, _)| to.0 < A2.0)
-            };
-            assert!(!floods_to_a_trunk(&mut pair), "{at}");
-            agree_everywhere(&mut pair, &at);
+/// Standby entries do nothing before a fail-over, and then what the oracle says.
+fn check(mode: (&str, &str)) {
+    for (backup, peers_down) in [(HERE, &[][..]), (HERE, &["h2"]), (H3, &[])] {
+        let at = format!("{}, backup {backup}, {peers_down:?} down", mode.0);
+        let mut pair = pair(mode, backup, peers_down);
+        let hello = marked(
+            &pair.bench,
+            "192.0.2.2",
+            (5001, Mark(1).flooded()),
+            &frame(BROADCAST, SERVER, None),
+        );
+        agree(&mut pair, UP, &hello, &at);
+        let floods_to_a_trunk = |pair: &mut Pair| {
+            agree(pair, A2, &frame(BROADCAST, ANN, None), &at).iter().any(|(to, _)| to.0 < A2.0)
+        };
+        assert!(!floods_to_a_trunk(&mut pair), "{at}");
+        agree_everywhere(&mut pair, &at);
 
-            fail_over(&mut pair, &moved_to(backup), &at);
+        fail_over(&mut pair, &moved_to(backup), &at);
 
-            assert_eq!(floods_to_a_trunk(&mut pair), backup == HERE, "{at}");
-            agree_everywhere(&mut pair, &format!("{at}, failed over"));
-        }
+        assert_eq!(floods_to_a_trunk(&mut pair), backup == HERE, "{at}");
+        agree_everywhere(&mut pair, &format!("{at}, failed over"));
     }
+}
+
+#[test]
+fn case_63_standby_entries_fail_over_plain_trunks() {
+    check(MODES[0]);
+}
+
+#[test]
+fn case_63_standby_entries_fail_over_a_shared_lag() {
+    check(MODES[1]);
+}
+
+#[test]
+fn case_63_standby_entries_fail_over_a_tree_with_transit() {
+    check(MODES[2]);
+}
+
+#[test]
+fn case_63_standby_entries_fail_over_a_tree_without_transit() {
+    check(MODES[3]);
 }
 
 #[test]
