@@ -24,7 +24,7 @@ _HUBS = {*_GATEWAYS, _WITNESS}
 _HOSTS_PER_BRIDGE = 3
 _MTU = 1600
 _PATIENCE = 120
-_TIMER_SLACK_NS = 40_000_000
+_HOST_SLACK_NS, _GATEWAY_SLACK_NS = 40_000_000, 5_000_000
 
 
 class _Site:
@@ -66,10 +66,11 @@ class _Site:
         for thread in map(int, os.listdir(f"/proc/{daemon.daemon.pid}/task")):
             with contextlib.suppress(FileNotFoundError, ProcessLookupError):
                 os.sched_setaffinity(thread, os.sched_getaffinity(0))
-                if name in self.hosts:
-                    os.sched_setscheduler(thread, os.SCHED_OTHER, os.sched_param(0))
-                    os.setpriority(os.PRIO_PROCESS, thread, 0)
-                    pathlib.Path(f"/proc/{thread}/timerslack_ns").write_text(str(_TIMER_SLACK_NS))
+                os.sched_setscheduler(thread, os.SCHED_OTHER, os.sched_param(0))
+                # A gateway serves all hosts.
+                os.setpriority(os.PRIO_PROCESS, thread, -10 if name in self.hosts else -15)
+                slack = _HOST_SLACK_NS if name in self.hosts else _GATEWAY_SLACK_NS
+                pathlib.Path(f"/proc/{thread}/timerslack_ns").write_text(str(slack))
 
     def form(self) -> None:
         self.start(self.first.name)
@@ -216,6 +217,9 @@ def run(report: Report) -> None:
             _change(report, site, "a port moves to another bridge", site.document())
             _only_neighbours_talk(report, site)
             _failures(report, site)
+        except LabError:
+            report.block(site.first.log())
+            raise
         finally:
             # A clean stop of one after the other would take minutes.
             for daemon in site.daemons.values():
