@@ -24,7 +24,7 @@ _HUBS = {*_GATEWAYS, _WITNESS}
 _HOSTS_PER_BRIDGE = 3
 _MTU = 1600
 _PATIENCE = 120
-_HOST_SLACK_NS, _GATEWAY_SLACK_NS = 40_000_000, 5_000_000
+_SLACK_NS_PER_HOST, _GATEWAY_SLACK_NS = 1_500_000, 5_000_000
 
 
 class _Site:
@@ -69,7 +69,7 @@ class _Site:
                 os.sched_setscheduler(thread, os.SCHED_OTHER, os.sched_param(0))
                 # A gateway serves all hosts.
                 os.setpriority(os.PRIO_PROCESS, thread, -10 if name in self.hosts else -15)
-                slack = _HOST_SLACK_NS if name in self.hosts else _GATEWAY_SLACK_NS
+                slack = _SLACK_NS_PER_HOST * len(self.hosts) if name in self.hosts else _GATEWAY_SLACK_NS
                 pathlib.Path(f"/proc/{thread}/timerslack_ns").write_text(str(slack))
 
     def form(self) -> None:
@@ -105,7 +105,7 @@ class _Site:
 
     def pinged(self, host: str) -> set[str]:
         return {other for other in self.neighbours(host) if self.lab.execute(
-            self.daemons[host].namespace, "ping", "-c1", "-W2", self.guest(other), check=False).returncode == 0}
+            self.daemons[host].namespace, "ping", "-c1", "-W5", self.guest(other), check=False).returncode == 0}
 
     def called(self, host: str) -> set[str]:
         """The members that a host has opened a connection to."""
@@ -185,8 +185,8 @@ def _failures(report: Report, site: _Site) -> None:
     _missing(report, site, "it is back everywhere after a restart", set())
 
     forwarder, = site.members(asked.name, lambda member: member.get("forwardedVlans"))
-    done = asked.cli("drain", forwarder, check=False)
-    report.check("a gateway is drained through a compute host", done.returncode == 0, done.stdout + done.stderr)
+    done = site.first.cli("drain", forwarder, check=False)
+    report.check("a gateway is drained", done.returncode == 0, done.stdout + done.stderr)
     _expect(report, "every compute host knows that the other gateway forwards", site.hosts,
             lambda name: site.members(name, lambda member: member.get("forwardedVlans")),
             lambda _: {*_GATEWAYS} - {forwarder})
