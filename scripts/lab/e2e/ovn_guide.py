@@ -26,8 +26,8 @@ def run(report: Report) -> None:
         _guests(report, pair)
         _bad_rows(report, pair)
         _new_database(report, pair)
-        _reused_vni(report, pair)
         _pinned_vni(pair)
+        _reused_vni(report, pair)
 
 
 def _units(report: Report, pair: OvnPair) -> None:
@@ -108,10 +108,16 @@ def _new_database(report: Report, pair: OvnPair) -> None:
 def _reused_vni(report: Report, pair: OvnPair) -> None:
     """`old` is deleted and `new` gets its VNI, while the DF of `old` hears nothing of it and the other gateway does."""
     first, central = pair.gateways[GATEWAYS[0]], pair.central
-    # Enough for each gateway to get one.
-    vids = {f"net{vid}": vid for vid in range(200, 208)}
-    first.apply(json.dumps({"bridges": [{"name": name} for name in vids],
-                            "vlanLinks": [{"gatewayBridge": "gw", "vid": vid, "bridge": name} for name, vid in vids.items()]}))
+    vids = {"old": 200, "new": 300}
+    # `new` is on a second segment, whose cables decide who its DF is.
+    for name in GATEWAYS:
+        first.cli("delete", f"accessPorts/p-{name}")
+    first.apply(json.dumps({
+        "bridges": [{"name": name} for name in vids],
+        "gatewayBridges": [{"name": "gw2"}],
+        "trunks": [{"name": f"t2-{name}", "gatewayBridge": "gw2", "host": name, "interface": "guest"} for name in GATEWAYS],
+        "vlanLinks": [{"gatewayBridge": "gw", "vid": vids["old"], "bridge": "old"},
+                      {"gatewayBridge": "gw2", "vid": vids["new"], "bridge": "new"}]}))
 
     def create(network: str) -> int:
         central.nbctl("ls-add", network)
@@ -119,23 +125,24 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
         pair.bind(network)
         pair.chassis["hv-2"].plug(f"vm-{network}")
         return central.vni(network)
-    first.wait_programmed()
-    old, new = (next(name for name, vid in vids.items() if _forwarder(pair, vid) == gateway) for gateway in GATEWAYS)
-    vni = create(old)
-    pair.reaches("a second network", "hv-2", 14, vids[old])
+    vni = create("old")
+    pair.reaches("a second network", "hv-2", 14, vids["old"])
     report.check("a bridge that is in no network is a condition", first.wait_reason("CONTROLLER_PROBLEM"), first.reasons())
-    start = pair.vteps[first.name].stop_database()
+    behind = _forwarder(pair, vids["old"])
+    (informed,) = set(GATEWAYS) - {behind}
+    execute("ip", "-n", pair.stations, "link", "set", behind, "down")
+    start = pair.vteps[behind].stop_database()
     pair.chassis["hv-2"].unplug()
-    central.nbctl("ls-del", old)
+    central.nbctl("ls-del", "old")
     # Or the next guest, which has the same device, would begin in the old network.
     report.check("the hypervisor forgets the deleted network", wait_until(
         lambda: not pair.chassis["hv-2"].run("ovs-ofctl", "--no-stats", "dump-flows", "br-int", f"metadata={vni}"), PATIENCE, 0.2))
     streams = Tally(pair.lab, "reuse", {
-        "old": Way((pair.stations, "server"), vids[old], "old"),
+        "old": Way((pair.stations, "server"), vids["old"], "old"),
         "new": Way((pair.stations, "hv-2"), None, "server"),
-    }, {"old": Place(pair.segment, "server", vids[old]), "server": Place(pair.stations, "server", vids[new]),
-        "guest": Place(pair.stations, "hv-2")})
-    report.check("OVN gives the VNI to the next network", create(new) == vni)
+    }, {"old": Place(pair.segment, "server", vids["old"]), "server": Place(pair.stations, informed, vids["new"]),
+        "old server": Place(pair.stations, "server", vids["old"]), "guest": Place(pair.stations, "hv-2")})
+    report.check("OVN gives the VNI to the next network", create("new") == vni)
     report.check("the new network works while a gateway is behind", streams.wait_flow(2, PATIENCE, streams.mark()))
     start()
     pair.settle()
@@ -144,9 +151,9 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
     outcomes = [streams.outcome(way) for way in streams.ways]
     report.check("no frame has crossed between the two", all(one.once for one in outcomes) and not streams.mistagged,
                  (outcomes, streams.mistagged))
-    first.cli("delete", f"vlanLinks/gw/{vids[old]}")
+    first.cli("delete", f"vlanLinks/gw/{vids['old']}")
     report.check("a logical switch goes with its VLAN link", wait_until(
-        lambda: all(set(vtep.ctl("list-ls").split()) == {*vids, "web"} - {old} for vtep in pair.vteps.values()), PATIENCE, 0.2))
+        lambda: all(set(vtep.ctl("list-ls").split()) == {"new", "web"} for vtep in pair.vteps.values()), PATIENCE, 0.2))
 
 
 def _pinned_vni(pair: OvnPair) -> None:

@@ -11,7 +11,7 @@ from pathlib import Path
 
 from ..fabric import Fabric
 from ..gateway import Gateway
-from ..netns import Lab, wait_until
+from ..netns import Lab, run_ahead, wait_until
 from ..ovn import Programs
 from ..report import Report
 
@@ -23,6 +23,8 @@ _NETWORKS_AT_ONCE = 5
 
 def run(report: Report) -> None:
     report.title("OVN: 1000 VNIs and 100 000 remote MACs")
+    # The server inherits this. While it waits for a CPU, the idle threads of the daemon would count.
+    run_ahead()
     tenth, whole = _measure(report, _VNIS // 10), _measure(report, _VNIS)
     for unit in whole:
         report.say(f"{unit}: {tenth[unit]:.2f} and {whole[unit]:.2f}, {whole[unit] / tenth[unit]:.1f} times as much")
