@@ -53,6 +53,19 @@ fn any_two_hosts_of_a_zone_have_one_tunnel_and_an_ip_version_for_it() {
 }
 
 #[test]
+fn an_anycast_address_is_nobodys_own_and_evpn_needs_vxlan() {
+    let host = |shared| format!("hosts: [{{name: a, vtep: 192.0.2.1, anycastVtep: §{shared}}}]\n");
+    let gre = "tunnelZones: [{name: z, kind: gre, controlPlane: §evpn}]\n";
+    let cases = [
+        ("its own", host("192.0.2.1"), "address_taken"),
+        ("a group", host("239.1.1.1"), "not_a_host_address"),
+        ("another IP version", host("2001:db8::1"), "out_of_range"),
+        ("GRE", gre.to_owned(), "out_of_range"),
+    ];
+    check(&cases, false);
+}
+
+#[test]
 fn a_flood_group_is_a_multicast_address_of_a_bridge_with_a_vni_and_vteps_in_one_zone() {
     let bridge = |keys: &str| format!("bridges: [{{name: web, {keys}}}]\n");
     let cases = [

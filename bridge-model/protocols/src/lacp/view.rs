@@ -61,7 +61,7 @@ impl Hold {
             Self::Starting => "this host is not ready to forward yet",
             Self::Draining => "this host is being drained",
             Self::Minority => "this host cannot reach a majority of the cluster",
-            Self::UplinkLost => "this host has lost its underlay path to the other hosts",
+            Self::UplinkLost => "this host has lost its underlay path or its controller",
             Self::PartnerElsewhere => "the other hosts of the LAG have a different LACP partner",
         }
     }

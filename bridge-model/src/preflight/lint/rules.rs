@@ -3,7 +3,9 @@
 use super::capacity::{self, Loads};
 use super::{Problem, Warning};
 use crate::lacp::Mode;
-use crate::topology::{Index, Kind, LinkKey, MacPolicy, ObjectRef, Topology, TrunkPort, VlanSet};
+use crate::topology::{
+    ControlPlane, Index, Kind, LinkKey, MacPolicy, ObjectRef, Topology, TrunkPort, VlanSet,
+};
 use crate::types::Name;
 
 /// A rule and the object that it looks at, in the order in which findings are shown.
@@ -104,7 +106,7 @@ impl Rules<'_> {
             Check::Peers(host) => capacity::of_peers(site, index, host),
             Check::BridgeUse(name) => match index.attachment_count(&site.bridges.get(name)?.name) {
                 0 => Some(Problem::BridgeUnused),
-                1 => Some(Problem::BridgeDeadEnd),
+                1 if !self.has_controller(name) => Some(Problem::BridgeDeadEnd),
                 _ => None,
             },
             Check::Gateway(name) => {
@@ -142,6 +144,7 @@ impl Rules<'_> {
             }
             Check::Zone(name) => match site.tunnel_zones.get(name)?.hosts.len() {
                 0 => Some(Problem::ZoneEmpty),
+                1 if site.tunnel_zones[name].control_plane != ControlPlane::None => None,
                 1 if index.tunnel_count(name) == 0 => Some(Problem::ZoneOfOne),
                 _ => None,
             },
@@ -171,6 +174,16 @@ impl Rules<'_> {
         self.index.trunks_of_gateway(gateway).map(|name| &self.site.trunks[name])
     }
 
+    /// Whether a controller can add tunnels to a bridge.
+    fn has_controller(&self, bridge: &Name) -> bool {
+        let Self { site, index, .. } = *self;
+        let has_vni = site.bridges[bridge].vni.is_some();
+        let trunks = index.links_of_bridge(bridge).flat_map(|key| self.trunks(&key.gateway_bridge));
+        let gateways = trunks.flat_map(|trunk| site.links_of_trunk(trunk)).map(|link| &link.host);
+        let mut hosts = gateways.chain(index.bound_ports(bridge).map(|(host, _)| host));
+        hosts.any(|host| is_controlled(site, index, host, has_vni))
+    }
+
     fn has_static(&self, port: &Name) -> bool {
         self.index.statics_of_port(port).next().is_some()
     }
@@ -197,6 +210,15 @@ impl Rules<'_> {
 pub fn unused_seeds(site: &Topology, bridge: &Name) -> Option<Warning> {
     let is_off = !site.bridges.get(bridge)?.neighbor_suppression;
     is_off.then(|| Warning::new(Kind::Bridge, bridge, Problem::SeedsWithoutSuppression))
+}
+
+/// Whether a host has a controller that serves a bridge with or without a VNI.
+pub(super) fn is_controlled(site: &Topology, index: &Index, host: &Name, has_vni: bool) -> bool {
+    index.zones_of_host(host).any(|zone| match site.tunnel_zones[zone].control_plane {
+        ControlPlane::None => false,
+        ControlPlane::Evpn => has_vni,
+        ControlPlane::Ovsdb | ControlPlane::Api => true,
+    })
 }
 
 fn without_static(policy: MacPolicy) -> Option<Problem> {

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::capacity::ACCESS_PORTS_MAX;
+use super::rules::is_controlled;
 use super::{Problem, Warning};
 use crate::topology::{Bridge, GatewayBridge, Index, Kind, Topology, TrunkPort};
 use crate::types::Name;
@@ -12,6 +13,8 @@ use crate::types::Name;
 pub(super) struct Span<'a> {
     pub(super) bridge: Option<&'a Bridge>,
     pub(super) hosts: BTreeMap<&'a Name, OnHost<'a>>,
+    /// It joins one VLAN to a controller's network, which needs no tunnel between hosts.
+    is_edge: bool,
 }
 
 /// One bridge on one host.
@@ -29,7 +32,7 @@ pub(super) struct OnHost<'a> {
 impl Span<'_> {
     /// The warning for a bridge whose ports lie on hosts that have no tunnel to each other.
     pub(super) fn split(&self) -> Option<Warning> {
-        let bridge = self.bridge?;
+        let bridge = self.bridge.filter(|_| !self.is_edge)?;
         let (a, of_a) = self.hosts.iter().find(|(_, on)| on.peers + 1 < self.hosts.len())?;
         let is_apart =
             |on: &OnHost<'_>| on.zones.iter().all(|zone| of_a.zones.binary_search(zone).is_err());
@@ -73,7 +76,7 @@ impl<'a> Spans<'a> {
         let on_hosts = ports.chunk_by(|a, b| a == b).map(|ports| {
             (ports[0], OnHost { members: ports.len().min(ACCESS_PORTS_MAX), ..OnHost::default() })
         });
-        let mut span = Span { bridge: Some(bridge), hosts: on_hosts.collect() };
+        let mut span = Span { bridge: Some(bridge), hosts: on_hosts.collect(), is_edge: false };
         let mut carried_links = 0;
         for key in index.links_of_bridge(name) {
             let gateway = &key.gateway_bridge;
@@ -95,6 +98,8 @@ impl<'a> Spans<'a> {
         }
         if bridge.vni.is_some() {
             self.add_tunnels(name, &mut span, carried_links);
+        } else if ports.is_empty() && carried_links == 1 {
+            span.is_edge = span.hosts.keys().all(|host| is_controlled(site, index, host, false));
         }
         span
     }

@@ -105,6 +105,9 @@ impl<'a> Search<'a> {
         let mut moved = BTreeSet::new();
         for (name, old, new) in before.tunnel_zones.diff(&site.tunnel_zones) {
             moved.extend(&hosts(old) ^ &hosts(new));
+            if old.map(|zone| zone.control_plane) != new.map(|zone| zone.control_plane) {
+                moved.extend(hosts(new));
+            }
             zones.insert(name);
         }
         for zone in zones {

@@ -56,6 +56,24 @@ fn a_port_that_depends_on_static_macs_is_named_until_it_has_one() {
 }
 
 #[test]
+fn a_controller_is_a_way_out_of_the_bridges_that_it_can_serve() {
+    let site = |plane: &str, vni: &str| {
+        objects(&format!(
+            "hosts:
+- {{name: a, vtep: 192.0.2.1, underlay: [{{interface: up, addresses: 192.0.2.1/24}}]}}
+- {{name: b, vtep: 192.0.2.2, underlay: [{{interface: up, addresses: 192.0.2.2/24}}]}}
+tunnelZones: [{{name: dc, kind: vxlan, hosts: [a, b], controlPlane: {plane}}}]
+bridges: [{{name: web{vni}}}]
+gatewayBridges: [{{name: gw}}]
+trunks: [{{name: t, gatewayBridge: gw, host: a, interface: e}}, {{name: u, gatewayBridge: gw, host: b, interface: e}}]
+vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: web}}]"
+        ))
+    };
+    let cases = [("none", ", vni: 7"), ("evpn", ", vni: 7"), ("evpn", ""), ("ovsdb", "")];
+    assert_eq!(cases.map(|(plane, vni)| site(plane, vni).is_empty()), [false, true, false, true]);
+}
+
+#[test]
 fn a_bridge_with_one_way_in_has_none_out() {
     let document =
         SOUND.replace("accessPorts: [{name: p1, bridge: web, host: gw-a, interface: vm1}]", "");

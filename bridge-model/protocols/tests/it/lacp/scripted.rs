@@ -440,5 +440,5 @@ fn every_reason_is_told_in_words() {
     );
     bench.event(Event::HoldHost(Some(Hold::UplinkLost)));
     let held = bench.station.why_not(1).unwrap().to_string();
-    assert_eq!(held, "this host has lost its underlay path to the other hosts");
+    assert_eq!(held, "this host has lost its underlay path or its controller");
 }
