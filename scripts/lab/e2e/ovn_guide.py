@@ -136,7 +136,8 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
     central.nbctl("ls-del", "old")
     # Or the next guest, which has the same device, would begin in the old network.
     report.check("the hypervisor forgets the deleted network", wait_until(
-        lambda: not pair.chassis["hv-2"].run("ovs-ofctl", "--no-stats", "dump-flows", "br-int", f"metadata={vni}"), PATIENCE, 0.2))
+        lambda: not pair.chassis["hv-2"].run("ovs-ofctl", "--no-stats", "dump-flows", "br-int", f"metadata={vni}"),
+        PATIENCE, 0.2))
     streams = Tally(pair.lab, "reuse", {
         "old": Way((pair.stations, "server"), vids["old"], "old"),
         "new": Way((pair.stations, "hv-2"), None, "server"),
