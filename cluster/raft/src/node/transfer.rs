@@ -27,8 +27,8 @@ impl<'a> Handover<'a> {
         Self(shared)
     }
 
-    fn fall_silent(&self) {
-        self.0.links.muted.store(true, Ordering::Relaxed);
+    fn set_silent(&self, is_silent: bool) {
+        self.0.links.muted.store(is_silent, Ordering::Relaxed);
     }
 }
 
@@ -100,15 +100,22 @@ impl Shared {
         };
         let target = self.successor(to)?;
         let handover = Handover::begin(self);
-        let Some(last) = self.caught_up(target, deadline).await else {
-            let message =
-                format!("member {target} is not catching up, so it cannot become the leader");
-            return Err(Failure::new(ErrorReason::MemberUnreachable, message));
+        let last = loop {
+            let Some(last) = self.caught_up(target, deadline).await else {
+                let message =
+                    format!("member {target} is not catching up, so it cannot become the leader");
+                return Err(Failure::new(ErrorReason::MemberUnreachable, message));
+            };
+            handover.set_silent(true);
+            // Voters that heard of a leader lately vote for nobody.
+            tokio::time::sleep(self.timing.election_min + self.timing.heartbeat).await;
+            let metrics = self.metrics();
+            if metrics.state != ServerState::Leader || metrics.last_log_index == Some(last.index) {
+                break last;
+            }
+            // A change of the voters has ended meanwhile. Without that entry the successor cannot win.
+            handover.set_silent(false);
         };
-        handover.fall_silent();
-        // Voters that heard of a leader lately vote for nobody.
-        let owed = self.timing.election_min + self.timing.heartbeat;
-        tokio::time::sleep(owed).await;
         let Some(callee) = self.callee(target, Lane::Control) else {
             return Err(unreachable(target));
         };
