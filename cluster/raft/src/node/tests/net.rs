@@ -263,7 +263,12 @@ impl Lab {
     pub(super) async fn until_voters(&self, voters: impl IntoIterator<Item = u64>) {
         let voters: BTreeSet<NodeId> = voters.into_iter().map(NodeId).collect();
         self.until("these vote", |lab| {
-            let all = lab.nodes.values().all(|node| node.status().voters == voters);
+            // A joint configuration still needs the old voters.
+            let is_joint = |node: &Node| {
+                node.shared.metrics().membership_config.membership().get_joint_config().len() > 1
+            };
+            let all =
+                lab.nodes.values().all(|node| node.status().voters == voters && !is_joint(node));
             all.then_some(())
         })
         .await;
