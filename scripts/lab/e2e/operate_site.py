@@ -146,6 +146,8 @@ def _underlay_cable(site: Site) -> None:
     report.check("the other end has one finding too",
                  wait_until(lambda: len(site.findings(COMPUTE)) == 1, _PATIENCE, 0.3), site.findings(COMPUTE))
     site.show(WITNESS, "status", "--all-hosts")
+    # The witness learns of it from the gateway's next report.
+    wait_until(lambda: "every tunnel of" in site.ask(WITNESS, "cluster", "status").stdout, _PATIENCE, 0.3)
     for member in (WITNESS, _FIRST):
         done = site.show(member, "cluster", "status")
         report.check(f"the cluster is not OK, and {member} names the cable",
