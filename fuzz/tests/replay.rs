@@ -59,6 +59,11 @@ fn offloads_hold_on_every_input_of_the_corpus() {
 }
 
 #[test]
+fn memif_messages_hold_on_every_input_of_the_corpus() {
+    replay_seeded(fuzz::memif, "memif");
+}
+
+#[test]
 fn the_ovsdb_client_holds_on_every_input_of_the_corpus() {
     replay_seeded(fuzz::ovsdb, "ovsdb");
 }

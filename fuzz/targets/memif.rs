@@ -1,0 +1,6 @@
+//! See [`fuzz::memif`].
+#![no_main]
+
+libfuzzer_sys::fuzz_target!(|input: &[u8]| {
+    fuzz::memif(input);
+});

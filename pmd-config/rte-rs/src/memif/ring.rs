@@ -1,0 +1,193 @@
+//! A ring in shared memory.
+//!
+//! Only the client moves `head`, and only the server `tail`; both count freely, modulo 2^16. The
+//! slots from `tail` up to `head` are the server's: frames in a ring to the server, empty buffers
+//! in a ring to the client.
+
+use std::fs::File;
+use std::io::Write as _;
+use std::ptr::NonNull;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::Relaxed;
+use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64};
+
+use crate::SharedMemory;
+
+const COOKIE: u32 = 0x03e3_1f20;
+/// In a ring's flags: its receiver polls, and needs no waking.
+const POLLED: u16 = 1;
+const HEADER_LEN: u32 = 128;
+const SLOT_LEN: u32 = 16;
+
+/// A cache line for each side to write.
+#[repr(C)]
+struct Header {
+    cookie: AtomicU32,
+    flags: AtomicU16,
+    head: AtomicU16,
+    _padding: [AtomicU64; 7],
+    tail: AtomicU16,
+}
+
+#[repr(C)]
+struct Slot {
+    /// Flags, region and length, from the lowest bit on.
+    word: AtomicU64,
+    offset: AtomicU32,
+    _metadata: AtomicU32,
+}
+
+const _: () = assert!(std::mem::offset_of!(Header, tail) == 64);
+const _: () = assert!(size_of::<Slot>() == SLOT_LEN as usize && cfg!(target_endian = "little"));
+
+/// A copy of a slot. The peer may have written anything.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Descriptor {
+    /// [`Descriptor::NEXT`] or 0.
+    pub flags: u16,
+    /// The region of the buffer.
+    pub region: u16,
+    /// Bytes in the buffer; of an empty one, how many fit.
+    pub len: u32,
+    /// Bytes from the start of the region.
+    pub offset: u32,
+}
+
+impl Descriptor {
+    /// The frame goes on in the next slot.
+    pub const NEXT: u16 = 1;
+}
+
+/// A ring, which keeps its region mapped.
+#[derive(Debug)]
+pub struct Ring {
+    start: NonNull<u8>,
+    mask: u16,
+    event: File,
+    _region: Arc<SharedMemory>,
+}
+
+// SAFETY: the pointer is into `_region`, which belongs to no thread.
+unsafe impl Send for Ring {}
+// SAFETY: every access is atomic.
+unsafe impl Sync for Ring {}
+
+impl Ring {
+    /// The most slots, as a power of two: as in VPP and DPDK.
+    pub const LOG2_SLOTS_MAX: u8 = 14;
+
+    /// Bytes of a ring of at most that size.
+    pub(super) const fn len_of(log2_slots: u8) -> u32 {
+        HEADER_LEN + (SLOT_LEN << log2_slots)
+    }
+
+    /// `None` if the ring is too large, not aligned, or not inside the region.
+    pub(super) fn new(
+        region: &Arc<SharedMemory>,
+        offset: u32,
+        log2_slots: u8,
+        event: File,
+    ) -> Option<Self> {
+        if log2_slots > Self::LOG2_SLOTS_MAX || !offset.is_multiple_of(SLOT_LEN) {
+            return None;
+        }
+        let start = region.at(offset, Self::len_of(log2_slots))?;
+        Some(Self { start, mask: (1 << log2_slots) - 1, event, _region: Arc::clone(region) })
+    }
+
+    #[inline]
+    fn header(&self) -> &Header {
+        // SAFETY: `new` checked bounds and alignment, and a header has only atomics.
+        unsafe { self.start.cast().as_ref() }
+    }
+
+    /// The address of the slot at a position of `head` or `tail`.
+    #[inline]
+    pub const fn address(&self, position: u16) -> NonNull<u8> {
+        let offset = HEADER_LEN as usize + (position & self.mask) as usize * SLOT_LEN as usize;
+        // SAFETY: `new` checked that `mask + 1` slots are inside the region.
+        unsafe { self.start.add(offset) }
+    }
+
+    #[inline]
+    fn slot(&self, position: u16) -> &Slot {
+        // SAFETY: `new` checked bounds and alignment, and a slot has only atomics.
+        unsafe { self.address(position).cast().as_ref() }
+    }
+
+    /// How many slots it has: a power of two.
+    #[inline]
+    pub const fn slots(&self) -> u16 {
+        self.mask + 1
+    }
+
+    /// The client's position.
+    #[inline]
+    pub fn head(&self) -> &AtomicU16 {
+        &self.header().head
+    }
+
+    /// The server's position.
+    #[inline]
+    pub fn tail(&self) -> &AtomicU16 {
+        &self.header().tail
+    }
+
+    /// Reads a slot.
+    #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "fields of the word")]
+    pub fn get(&self, position: u16) -> Descriptor {
+        let slot = self.slot(position);
+        let (word, offset) = (slot.word.load(Relaxed), slot.offset.load(Relaxed));
+        Descriptor {
+            flags: word as u16,
+            region: (word >> 16) as u16,
+            len: (word >> 32) as u32,
+            offset,
+        }
+    }
+
+    /// Writes a slot.
+    #[inline]
+    pub fn set(&self, position: u16, descriptor: Descriptor) {
+        let slot = self.slot(position);
+        slot.word.store(word(descriptor), Relaxed);
+        slot.offset.store(descriptor.offset, Relaxed);
+    }
+
+    /// Writes a slot whose buffer stays where it is.
+    #[inline]
+    pub fn set_keeping_offset(&self, position: u16, descriptor: Descriptor) {
+        self.slot(position).word.store(word(descriptor), Relaxed);
+    }
+
+    /// Wakes the receiver by a system call, unless it polls. For the sender, after it has moved its position.
+    #[inline]
+    pub fn notify(&self) {
+        if self.header().flags.load(Relaxed) & POLLED == 0 {
+            // It fails when the counter is full, and then the receiver has been woken.
+            let _ = (&self.event).write(&1_u64.to_ne_bytes());
+        }
+    }
+
+    pub(super) const fn event(&self) -> &File {
+        &self.event
+    }
+
+    pub(super) fn set_polled(&self) {
+        self.header().flags.store(POLLED, Relaxed);
+    }
+
+    pub(super) fn set_cookie(&self) {
+        self.header().cookie.store(COOKIE, Relaxed);
+    }
+
+    pub(super) fn has_cookie(&self) -> bool {
+        self.header().cookie.load(Relaxed) == COOKIE
+    }
+}
+
+#[inline]
+fn word(Descriptor { flags, region, len, .. }: Descriptor) -> u64 {
+    u64::from(flags) | u64::from(region) << 16 | u64::from(len) << 32
+}

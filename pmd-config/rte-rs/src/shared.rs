@@ -1,0 +1,86 @@
+//! Memory that another process maps too.
+
+use std::ffi::CStr;
+use std::fs::File;
+use std::io;
+use std::os::fd::AsRawFd as _;
+use std::os::unix::fs::MetadataExt as _;
+use std::ptr::{self, NonNull};
+
+use nix::fcntl::{FcntlArg, SealFlag, fcntl};
+use nix::sys::memfd::{MFdFlags, memfd_create};
+
+/// The start of a file, mapped for reading and writing until this is dropped.
+#[derive(Debug)]
+pub struct SharedMemory {
+    base: NonNull<u8>,
+    len: usize,
+    /// In whole pages of the file: hugepages cannot be unmapped in part.
+    mapped_len: usize,
+}
+
+// SAFETY: a mapping belongs to no thread.
+unsafe impl Send for SharedMemory {}
+// SAFETY: only raw pointers are handed out.
+unsafe impl Sync for SharedMemory {}
+
+impl SharedMemory {
+    /// New memory, all zeros, with its file. The peer cannot shorten the file.
+    pub fn create(name: &CStr, len: usize) -> io::Result<(Self, File)> {
+        let flags = MFdFlags::MFD_CLOEXEC | MFdFlags::MFD_ALLOW_SEALING;
+        let file = File::from(memfd_create(name, flags)?);
+        file.set_len(len as u64)?;
+        fcntl(&file, FcntlArg::F_ADD_SEALS(SealFlag::F_SEAL_SHRINK))?;
+        Ok((Self::map(&file, len as u64)?, file))
+    }
+
+    /// Maps the first `len` bytes of a file, which must have as many.
+    pub fn map(file: &File, len: u64) -> io::Result<Self> {
+        let metadata = file.metadata()?;
+        if len > metadata.len() {
+            let problem =
+                format!("{len} bytes were announced, and the file has {}", metadata.len());
+            return Err(io::Error::new(io::ErrorKind::InvalidData, problem));
+        }
+        let mapped_len = len.next_multiple_of(metadata.blksize().max(1));
+        let mapped_len = usize::try_from(mapped_len).map_err(io::Error::other)?;
+        let len = usize::try_from(len).map_err(io::Error::other)?;
+        let access = libc::PROT_READ | libc::PROT_WRITE;
+        // A file of hugepages may have holes, for which no pages are to be set aside.
+        let flags = libc::MAP_SHARED | libc::MAP_NORESERVE;
+        // SAFETY: the kernel chooses the address, so no other memory is affected.
+        let base =
+            unsafe { libc::mmap(ptr::null_mut(), mapped_len, access, flags, file.as_raw_fd(), 0) };
+        let base = NonNull::new(base.cast()).filter(|_| base != libc::MAP_FAILED);
+        Ok(Self { base: base.ok_or_else(io::Error::last_os_error)?, len, mapped_len })
+    }
+
+    /// The first byte, at the start of a page.
+    #[inline]
+    pub const fn base(&self) -> NonNull<u8> {
+        self.base
+    }
+
+    /// How many bytes there are.
+    #[inline]
+    pub const fn size(&self) -> usize {
+        self.len
+    }
+
+    /// The address of `len` bytes from `offset` on, if all are inside.
+    #[inline]
+    pub const fn at(&self, offset: u32, len: u32) -> Option<NonNull<u8>> {
+        if offset as u64 + len as u64 > self.len as u64 {
+            return None;
+        }
+        // SAFETY: inside the mapping, as just checked.
+        Some(unsafe { self.base.add(offset as usize) })
+    }
+}
+
+impl Drop for SharedMemory {
+    fn drop(&mut self) {
+        // SAFETY: `map` made exactly this mapping, and whoever points into it keeps `self`.
+        unsafe { libc::munmap(self.base.as_ptr().cast(), self.mapped_len) };
+    }
+}
