@@ -56,6 +56,7 @@ const FUNCTIONS: &[&str] = &[
     "rte_version",
     "rte_vhost_driver_(callback_register|disable_features|register|start|unregister)",
     "rte_vhost_(enable_guest_notification|enqueue_burst|get_ifname|get_vring_num)",
+    "rte_vhost_get_negotiated_features",
     "rte_vhost_vring_stats_get(_names)?",
     "sluice_.*",
 ];

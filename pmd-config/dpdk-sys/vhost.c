@@ -1,5 +1,6 @@
 #include "vhost.h"
 
+#include <stdbool.h>
 #include <stddef.h>
 #include <string.h>
 
@@ -7,6 +8,21 @@
 #include <rte_net.h>
 #include <rte_tcp.h>
 #include <rte_udp.h>
+
+_Static_assert(RTE_MBUF_L2_LEN_OFS == 0 && RTE_MBUF_L3_LEN_OFS == 7 && RTE_MBUF_L4_LEN_OFS == 16 &&
+		       RTE_MBUF_TSO_SEGSZ_OFS == 24 && RTE_MBUF_TSO_SEGSZ_BITS == 16,
+	       "rte-rs reads tx_offload");
+
+enum {
+	/* The most frames that the library takes in one call. */
+	LIBRARY_BURST = 32,
+	/* The sum of a shorter frame costs less than taking the frame out of its burst. */
+	OFFLOADED_LEN_MIN = 256,
+	/* Buffers that a super-frame of 64 KiB can take. */
+	SUPER_FRAME_BUFFERS = 33,
+	/* Buffers that super-frames leave to other workers and to NICs. */
+	RESERVED_BUFFERS = 256,
+};
 
 /*
  * The library finishes the checksums within tunnels and unknown protocols. Of plain TCP and UDP it
@@ -47,4 +63,80 @@ sluice_vhost_receive(int vid, uint16_t ring, struct rte_mempool *pool, struct rt
 		}
 	}
 	return count;
+}
+
+/* Describes the work that is left in a frame. False if the frame is to be finished at once. */
+static bool
+leave_undone(struct rte_mbuf *frame)
+{
+	bool is_super = frame->ol_flags & RTE_MBUF_F_RX_LRO;
+	if (!is_super && (frame->pkt_len < OFFLOADED_LEN_MIN || frame->nb_segs > 1))
+		return false;
+
+	struct rte_net_hdr_lens lengths = {0};
+	uint32_t type = rte_net_get_ptype(frame, &lengths, RTE_PTYPE_ALL_MASK);
+	uint64_t flags = RTE_ETH_IS_IPV4_HDR(type) ? RTE_MBUF_F_TX_IPV4 : RTE_MBUF_F_TX_IPV6;
+	if ((type & RTE_PTYPE_L4_MASK) == RTE_PTYPE_L4_TCP)
+		flags |= RTE_MBUF_F_TX_TCP_CKSUM | (is_super ? RTE_MBUF_F_TX_TCP_SEG : 0);
+	else if ((type & RTE_PTYPE_L4_MASK) == RTE_PTYPE_L4_UDP && !is_super)
+		flags |= RTE_MBUF_F_TX_UDP_CKSUM;
+	else
+		return false;
+	if (lengths.l3_len >> RTE_MBUF_L3_LEN_BITS != 0 ||
+	    lengths.l2_len + lengths.l3_len + lengths.l4_len > frame->data_len)
+		return false;
+
+	frame->ol_flags = flags;
+	frame->l2_len = lengths.l2_len;
+	frame->l3_len = lengths.l3_len;
+	frame->l4_len = lengths.l4_len;
+	return true;
+}
+
+uint16_t
+sluice_vhost_receive_offloaded(int vid, uint16_t ring, struct rte_mempool *pool,
+			       struct rte_mbuf **mbufs, uint16_t count)
+{
+	/* The library loses a frame when buffers run out in the middle of it. In the ring it can wait. */
+	unsigned int available = rte_mempool_get_ops(pool->ops_index)->get_count(pool);
+	if (available < RESERVED_BUFFERS + 2 * SUPER_FRAME_BUFFERS)
+		return 0;
+	count = RTE_MIN(count, (available - RESERVED_BUFFERS) / SUPER_FRAME_BUFFERS);
+
+	count = rte_vhost_dequeue_burst(vid, ring, pool, mbufs, count);
+	for (uint16_t at = 0; at < count; at++) {
+		struct rte_mbuf *frame = mbufs[at];
+		if ((frame->ol_flags & RTE_MBUF_F_RX_L4_CKSUM_MASK) == RTE_MBUF_F_RX_L4_CKSUM_NONE &&
+		    !leave_undone(frame)) {
+			finish_checksum(frame);
+			frame->ol_flags = 0;
+		}
+	}
+	return count;
+}
+
+/*
+ * The library would replace the sender's sum of the pseudo-header by one without the length, and a
+ * Linux guest that forwards the super-frame would then make segments with wrong checksums. It leaves
+ * the sum alone if the headers are not in the first buffer, so an empty one goes in front.
+ */
+uint16_t
+sluice_vhost_send_offloaded(int vid, uint16_t ring, struct rte_mbuf **mbufs, uint16_t count)
+{
+	struct rte_mbuf fronts[LIBRARY_BURST], *frames[LIBRARY_BURST];
+	count = RTE_MIN(count, LIBRARY_BURST);
+	for (uint16_t at = 0; at < count; at++) {
+		struct rte_mbuf *frame = frames[at] = mbufs[at];
+		if ((frame->ol_flags & RTE_MBUF_F_TX_L4_MASK) == 0)
+			continue;
+
+		struct rte_mbuf *front = frames[at] = &fronts[at];
+		*front = *frame;
+		front->next = frame;
+		front->nb_segs++;
+		front->data_len = 0;
+		/* Tags come and go at the cost of the headroom. */
+		front->l2_len += RTE_PKTMBUF_HEADROOM - frame->data_off;
+	}
+	return rte_vhost_enqueue_burst(vid, ring, frames, count);
 }

@@ -20,4 +20,21 @@ static const uint64_t SLUICE_VHOST_CLIENT = RTE_VHOST_USER_CLIENT;
 uint16_t sluice_vhost_receive(int vid, uint16_t ring, struct rte_mempool *pool,
 			      struct rte_mbuf **mbufs, uint16_t count);
 
+/* The flags of a frame with work left in it. */
+static const uint64_t SLUICE_TX_CHECKSUM = RTE_MBUF_F_TX_L4_MASK;
+static const uint64_t SLUICE_TX_UDP = RTE_MBUF_F_TX_UDP_CKSUM;
+static const uint64_t SLUICE_TX_TCP_SEG = RTE_MBUF_F_TX_TCP_SEG;
+static const uint64_t SLUICE_TX_IPV4 = RTE_MBUF_F_TX_IPV4;
+
+/*
+ * As sluice_vhost_receive, but TCP segmentation and the checksums of long frames stay undone. Such a
+ * frame has DPDK's transmit flags and header lengths.
+ */
+uint16_t sluice_vhost_receive_offloaded(int vid, uint16_t ring, struct rte_mempool *pool,
+					struct rte_mbuf **mbufs, uint16_t count);
+
+/* rte_vhost_enqueue_burst for such frames among others. Their tags may have changed. */
+uint16_t sluice_vhost_send_offloaded(int vid, uint16_t ring, struct rte_mbuf **mbufs,
+				     uint16_t count);
+
 #endif

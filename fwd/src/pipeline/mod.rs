@@ -34,6 +34,7 @@ mod fragment;
 mod known;
 mod locate;
 mod lookup;
+mod offloaded;
 mod parse;
 mod passing;
 mod protocol;

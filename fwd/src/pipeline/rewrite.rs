@@ -14,6 +14,11 @@ pub(crate) fn fits<F: Frame>(frame: &F, pop: usize, to: &MemberImage) -> bool {
         || fits_without_tags(frame.bytes(), pop, after(frame, change), to)
 }
 
+/// The same for a segment that has no buffer of its own.
+pub(super) fn bytes_fit(frame: &[u8], pop: usize, to: &MemberImage) -> bool {
+    fits_without_tags(frame, pop, frame.len() + to.push.count() * TAG_LEN - pop, to)
+}
+
 /// The same for a frame that fits even if its tags count. Never of a tunnel, whose MTU is 0.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]

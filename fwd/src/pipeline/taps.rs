@@ -39,6 +39,14 @@ impl Taps {
         self.image = None;
     }
 
+    /// Whether a capture or a mirror may want frames of this port.
+    pub(super) fn watch(&self, port: PortSlot, interface: InterfaceId) -> bool {
+        self.image.as_deref().is_some_and(|image| {
+            [Event::Received, Event::Sent].into_iter().any(|way| image.mirror(port, way).is_some())
+                || self.captures.iter().any(|tap| tap.selection.has_place(port, interface))
+        })
+    }
+
     /// Offers a burst that has arrived to the captures.
     pub(super) fn received<F: Frame>(&mut self, interface: InterfaceId, frames: &[F], ticks: u64) {
         let Some(image) = self.image.as_deref() else { return };

@@ -19,6 +19,7 @@ mod generate;
 mod groups;
 mod history;
 mod leases;
+mod offloaded;
 mod overlay;
 mod port_modes;
 mod publication;

@@ -22,6 +22,13 @@ impl From<MbufFrame> for Mbuf {
     }
 }
 
+impl AsRef<Mbuf> for MbufFrame {
+    #[inline]
+    fn as_ref(&self) -> &Mbuf {
+        &self.0
+    }
+}
+
 impl MbufFrame {
     /// Makes an empty buffer a copy of `frame`, which lies in one part. False if it does not fit.
     #[inline]

@@ -378,6 +378,7 @@ impl WorkerHandle {
             interface,
             receive: Vec::with_capacity(16),
             transmit: None,
+            offloads: None,
             inbound: Vec::with_capacity(64),
         };
         self.changes.push(Change::Detach(Box::new(empty))).is_ok()

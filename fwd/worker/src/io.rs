@@ -9,13 +9,14 @@ use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
 use fwd::counters::Note;
 use fwd::{BURST, FrameBurst, Io, Worker};
-use rte_rs::{Mempool, free_bulk};
+use rte_rs::{AcceptedOffloads, Mempool, Offload, free_bulk};
 use wire::inner::flow_hash;
 
 /// A worker's transmit side: a queue or a way to one for each interface, and buffers for copies.
 #[derive(Debug)]
 pub(crate) struct DpdkIo {
     transmit: Box<[Option<Transmit>]>,
+    offloads: Box<[Option<AcceptedOffloads>]>,
     inbound: Schedule<Inbound>,
     /// Frames of others that a queue of ours did not take yet, by interface.
     stuck: Box<[Stuck]>,
@@ -82,11 +83,15 @@ const INBOUND: usize = 1024;
 /// what waits in it holds buffers.
 const RINGS_PER_VM: usize = 8;
 
+/// Super-frames that hold as many buffers as a full hand-over ring does.
+const HAND_OVER_WHOLE: usize = HAND_OVER / 32;
+
 impl DpdkIo {
     pub(crate) fn new(links: Links, pool: Mempool) -> Self {
         let interfaces = links.len();
         Self {
             transmit: (0..interfaces).map(|_| None).collect(),
+            offloads: vec![None; interfaces].into(),
             inbound: Schedule::new(2 * interfaces + INBOUND).cheaper_by(RINGS_PER_VM),
             stuck: (0..interfaces).map(|_| Stuck::default()).collect(),
             links,
@@ -104,6 +109,9 @@ impl DpdkIo {
         if let Some(slot) = self.transmit.get_mut(attachment.interface.index()) {
             *slot = attachment.transmit.take();
         }
+        if let Some(slot) = self.offloads.get_mut(attachment.interface.index()) {
+            *slot = attachment.offloads.take();
+        }
         for inbound in attachment.inbound.drain(..) {
             self.inbound.add(inbound, Polling::paced_if(is_of_vm));
         }
@@ -118,6 +126,7 @@ impl DpdkIo {
         if let Some(slot) = self.transmit.get_mut(interface.index()) {
             attachment.transmit = slot.take();
         }
+        attachment.offloads = self.offloads.get_mut(interface.index()).and_then(Option::take);
         if let Some(stuck) = self.stuck.get_mut(interface.index()) {
             self.hand_over_lost += stuck.drop_all(worker, interface, DropReason::TxLinkDown);
         }
@@ -223,6 +232,21 @@ impl DpdkIo {
             }
         }
         free_bulk(&mut self.spares);
+    }
+
+    /// Whether a frame can leave by `interface` with this work left in it.
+    #[inline]
+    pub(crate) fn takes(&self, interface: InterfaceId, offload: &Offload) -> bool {
+        let Some(Some(accepted)) = self.offloads.get(interface.index()) else { return false };
+        let waiting = match self.transmit.get(interface.index()) {
+            Some(Some(Transmit::HandOver(ring))) => HAND_OVER.saturating_sub(ring.slots()),
+            _ => 0,
+        };
+        waiting < HAND_OVER_WHOLE && accepted.cover(offload)
+    }
+
+    pub(crate) const fn pool(&self) -> &Mempool {
+        &self.pool
     }
 
     fn spare(&mut self) -> Option<MbufFrame> {

@@ -21,6 +21,7 @@ mod frame;
 mod handle;
 mod io;
 mod links;
+mod offload;
 mod originate;
 mod ports;
 mod roster;

@@ -3,7 +3,7 @@
 use crate::frame::MbufFrame;
 use bridge_model::types::InterfaceId;
 use fwd::counters::Note;
-use rte_rs::{Queues, RxQueue, TxQueue};
+use rte_rs::{AcceptedOffloads, Queues, RxQueue, TxQueue};
 use rtrb::{Consumer, Producer, RingBuffer};
 
 /// Frames that can wait for the owner of a transmit queue: as many as one turn of a worker makes for
@@ -48,10 +48,15 @@ pub struct Attachment {
     pub(crate) interface: InterfaceId,
     pub(crate) receive: Vec<RxQueue>,
     pub(crate) transmit: Option<Transmit>,
+    pub(crate) offloads: Option<AcceptedOffloads>,
     pub(crate) inbound: Vec<Inbound>,
 }
 
 impl Attachment {
+    pub(crate) const fn empty(interface: InterfaceId) -> Self {
+        Self { interface, receive: vec![], transmit: None, offloads: None, inbound: vec![] }
+    }
+
     /// The device's number.
     pub const fn interface(&self) -> InterfaceId {
         self.interface
@@ -91,7 +96,8 @@ pub fn distribute(workers: usize, devices: Vec<PortPlan>) -> Vec<WorkerPorts> {
 /// One device's attachments, one for each worker. `next` is the worker whose turn it is to poll.
 pub(crate) fn share(workers: usize, next: &mut usize, device: PortPlan) -> Vec<Attachment> {
     let interface = device.interface;
-    let empty = |_| Attachment { interface, receive: vec![], transmit: None, inbound: vec![] };
+    let offloads = device.queues.transmit.first().and_then(TxQueue::accepted_offloads);
+    let empty = |_| Attachment { offloads: offloads.clone(), ..Attachment::empty(interface) };
     let mut attachments: Vec<_> = (0..workers).map(empty).collect();
     let first = *next % workers;
     for queue in device.queues.receive {

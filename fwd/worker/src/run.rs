@@ -4,6 +4,7 @@ use crate::backoff::{Backoff, Sharing};
 use crate::frame::MbufFrame;
 use crate::handle::Shared;
 use crate::io::DpdkIo;
+use crate::offload;
 use crate::originate::Originated;
 use crate::ports::Attachment;
 use crate::schedule::{Pace, Polling, Schedule, Sweep, Turn};
@@ -141,7 +142,9 @@ impl Loop {
         let mut burst: FrameBurst<MbufFrame> = ArrayVec::new();
         let mut busy = self.receive.poll(&turn, |Polled { interface, queue }| {
             let has_frames = queue.receive(&mut burst) > 0;
-            if has_frames {
+            if has_frames && queue.has_offloads() {
+                offload::forward(&mut self.worker, &mut self.io, *interface, &mut burst, now);
+            } else if has_frames {
                 self.worker.burst(&mut self.io, *interface, &mut burst, now);
             }
             has_frames
@@ -223,8 +226,7 @@ impl Loop {
         interfaces
             .into_iter()
             .map(|interface| {
-                let mut attachment =
-                    Attachment { interface, receive: vec![], transmit: None, inbound: vec![] };
+                let mut attachment = Attachment::empty(interface);
                 self.detach(&mut attachment);
                 attachment
             })

@@ -68,7 +68,10 @@ pub use remedy::Diagnosis;
 pub use resident::lock_code;
 pub use shared::SharedMemory;
 pub use stats::{ExtendedStatistic, Statistics};
-pub use vhost::{SocketAccess, SocketIds, VHOST_SLOTS, VhostError, VhostSpec};
+pub use vhost::{
+    AcceptedOffloads, Offload, OffloadError, SocketAccess, SocketIds, VHOST_SLOTS, VhostError,
+    VhostSpec,
+};
 
 /// The table above, checked.
 mod assertions {

@@ -2,7 +2,7 @@
 
 use arrayvec::ArrayVec;
 use dpdk_sys::rte_mbuf;
-use std::mem::{ManuallyDrop, MaybeUninit};
+use std::mem::MaybeUninit;
 use std::ptr::NonNull;
 
 /// Octets before the frame in a fresh buffer: room for tags and tunnel headers.
@@ -47,13 +47,13 @@ impl Mbuf {
     }
 
     #[inline]
-    const fn head(&self) -> &rte_mbuf {
+    pub(crate) const fn head(&self) -> &rte_mbuf {
         // SAFETY: this buffer is ours alone and stays allocated while we live.
         unsafe { self.0.as_ref() }
     }
 
     #[inline]
-    const fn head_mut(&mut self) -> &mut rte_mbuf {
+    pub(crate) const fn head_mut(&mut self) -> &mut rte_mbuf {
         // SAFETY: this buffer is ours alone and stays allocated while we live.
         unsafe { self.0.as_mut() }
     }
@@ -181,18 +181,15 @@ impl Mbuf {
         true
     }
 
-    /// Calls `visit` with each part of the frame in order.
-    pub(crate) fn for_each_part(&self, mut visit: impl FnMut(&[u8])) {
-        visit(self.bytes());
-        let mut next = self.head().next;
-        for _ in 1..self.segments() {
-            let Some(part) = NonNull::new(next) else { return };
-            // SAFETY: a chained part belongs to its head, which is ours. `ManuallyDrop` because the
-            // head frees it.
-            let part = ManuallyDrop::new(unsafe { Self::from_raw(part) });
-            visit(part.bytes());
-            next = part.head().next;
-        }
+    /// The parts of the frame in order.
+    pub(crate) fn parts(&self) -> impl Iterator<Item = &[u8]> {
+        // SAFETY: a chained part belongs to its head, which is ours. The last one has no next.
+        let parts = std::iter::successors(Some(self.head()), |part| unsafe { part.next.as_ref() });
+        parts.take(self.segments().into()).map(|part| {
+            let data = part.buf_addr.cast::<u8>().wrapping_add(usize::from(part.data_off));
+            // SAFETY: as in `bytes`.
+            unsafe { std::slice::from_raw_parts(data, usize::from(part.data_len)) }
+        })
     }
 }
 

@@ -182,9 +182,7 @@ impl Mempool {
             return None;
         }
         let mut copy = self.allocate()?;
-        let mut fits = true;
-        frame.for_each_part(|part| fits &= copy.append(part));
-        fits.then_some(copy)
+        frame.parts().all(|part| copy.append(part)).then_some(copy)
     }
 
     /// A buffer that holds `frame`. `None` as for [`copy`](Self::copy).

@@ -153,6 +153,13 @@ impl RxQueue {
         matches!(self.0, Receive::Vhost(_))
     }
 
+    /// Whether its frames may have an [`Offload`](crate::Offload) in them. Such a frame must be
+    /// finished, or go to a queue that [accepts it](TxQueue::accepted_offloads).
+    #[inline]
+    pub const fn has_offloads(&self) -> bool {
+        matches!(&self.0, Receive::Vhost(receiver) if receiver.has_offloads())
+    }
+
     /// Appends what has arrived, at most [`BURST`] frames and the room in `burst`, and says how many.
     /// Does not wait. Some drivers give nothing while there is room for only a few.
     #[inline]
@@ -201,6 +208,12 @@ impl TxQueue {
     /// Whether it leads to a VM, whose rings may stay full for any time.
     pub const fn is_of_vm(&self) -> bool {
         matches!(self.0, Transmit::Vhost(_))
+    }
+
+    /// Which frames it sends with an [`Offload`](crate::Offload) in them. `None`: never any.
+    pub fn accepted_offloads(&self) -> Option<vhost::AcceptedOffloads> {
+        let Transmit::Vhost(sender) = &self.0 else { return None };
+        sender.accepted_offloads()
     }
 
     /// Octets of the longest frame that the device sends, without FCS. Some drivers discard longer

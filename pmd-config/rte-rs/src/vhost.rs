@@ -9,6 +9,7 @@
 //! ```
 
 mod library;
+mod offloaded;
 mod port;
 mod queue;
 mod rings;
@@ -27,6 +28,7 @@ use port::Port;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+pub use offloaded::{AcceptedOffloads, Offload, OffloadError};
 pub(crate) use queue::{Receiver, Sender};
 pub use socket_file::{SocketAccess, SocketIds};
 
@@ -57,6 +59,8 @@ pub struct VhostSpec {
     pub role: Role,
     /// Who may connect to a server.
     pub access: SocketAccess,
+    /// Whether the VM is offered TCP segmentation, and frames may pass with an [`Offload`] in them.
+    pub tso: bool,
 }
 
 /// Why a vhost-user device does not start.
@@ -146,7 +150,7 @@ impl VhostDevice {
             return Err(DeviceError::DataRoom { device, mtu, needed, room });
         }
         let socket = Arc::new(Socket::open(&self.spec, &self.port)?);
-        let (receiver, sender) = queue::pair(&socket, pool, u32::from(needed));
+        let (receiver, sender) = queue::pair(&socket, &self.spec, pool, u32::from(needed));
         self.socket = Some(socket);
         Ok(Queues {
             receive: vec![RxQueue::of_vm(receiver)],

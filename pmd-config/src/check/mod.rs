@@ -273,7 +273,7 @@ fn device(
         Kind::Memif { role, socket, .. } => {
             sockets::listener(context, interface, *role, socket, findings)
         }
-        Kind::VhostUser { role, socket, access } => {
+        Kind::VhostUser { role, socket, access, .. } => {
             sockets::names_exist(interface, access, findings)
                 && sockets::listener(context, interface, *role, socket, findings)
         }

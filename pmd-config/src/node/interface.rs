@@ -59,6 +59,8 @@ pub enum Kind {
         socket: PathBuf,
         /// Who may connect to a server.
         access: SocketAccess,
+        /// Whether the VM is offered TCP segmentation.
+        tso: bool,
     },
     /// The driver side of virtio, towards another process that offers vhost-user.
     VirtioUser {
@@ -474,10 +476,11 @@ impl Section<'_, '_, '_> {
         let role = self.role(Role::Server);
         let socket = self.socket("/run/sluice-vm/vm1.sock");
         let access = vhost::read_access(self.fields, role);
+        let tso = super::nic::switch(self.fields, "tso").unwrap_or(false);
         let (role, At { value: socket, span }) = (role?, socket?);
         // The two ends of one socket may both be here (virtio-user towards our own vhost-user).
         self.claim(format!("the socket {}", socket.display()), span);
-        Some(Kind::VhostUser { role, socket, access })
+        Some(Kind::VhostUser { role, socket, access, tso })
     }
 
     fn virtio_user(&mut self) -> Option<Kind> {

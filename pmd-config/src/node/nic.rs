@@ -22,7 +22,7 @@ pub(super) fn read(fields: &Fields<'_, '_>) -> NicSettings {
         tx_descriptors: descriptors(fields, "tx_descriptors"),
         speed: value(fields, "speed", "write \"auto\", or a speed such as \"25G\"", speed)
             .flatten(),
-        autoneg: switch(fields, "autoneg"),
+        autoneg: switch(fields, "autoneg").unwrap_or(true),
         fec: value(fields, "fec", "write \"auto\", \"off\", \"baser\" or \"rs\"", fec).flatten(),
         flow_control: value(
             fields,
@@ -38,7 +38,7 @@ pub(super) fn read(fields: &Fields<'_, '_>) -> NicSettings {
             link_detection,
         )
         .flatten(),
-        control_queue: switch(fields, "control_queue"),
+        control_queue: switch(fields, "control_queue").unwrap_or(true),
         driver_args: driver_args(fields),
     };
     if !settings.autoneg && settings.speed.is_none() {
@@ -74,9 +74,9 @@ fn value<T>(
     parsed
 }
 
-/// A key that is on unless it is turned off.
-fn switch(fields: &Fields<'_, '_>, key: &'static str) -> bool {
-    value(fields, key, "write true or false", parse_bool).unwrap_or(true)
+/// A key that is `true` or `false`.
+pub(super) fn switch(fields: &Fields<'_, '_>, key: &'static str) -> Option<bool> {
+    value(fields, key, "write true or false", parse_bool)
 }
 
 fn descriptors(fields: &Fields<'_, '_>, key: &'static str) -> Option<u16> {

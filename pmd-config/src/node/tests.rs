@@ -164,6 +164,7 @@ fn every_kind_is_read_with_its_defaults() {
         role: Role::Server,
         socket: "/v".into(),
         access: SocketAccess::default(),
+        tso: false,
     };
     assert_eq!(kind("kind = \"vhost-user\"\nsocket = \"/v\""), vhost);
     let virtio = Kind::VirtioUser { socket: "/v".into() };

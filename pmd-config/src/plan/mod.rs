@@ -170,6 +170,8 @@ pub enum PlannedDevice {
         socket: PathBuf,
         /// Who may connect to a server.
         access: SocketAccess,
+        /// Whether the VM is offered TCP segmentation.
+        tso: bool,
     },
     /// The driver side of virtio.
     VirtioUser {
@@ -197,7 +199,9 @@ impl PlannedDevice {
             Kind::AfPacket { interface } => Self::AfPacket { interface },
             Kind::Tap { interface } => Self::Tap { interface },
             Kind::Memif { role, socket, id } => Self::Memif { role, socket, id },
-            Kind::VhostUser { role, socket, access } => Self::VhostUser { role, socket, access },
+            Kind::VhostUser { role, socket, access, tso } => {
+                Self::VhostUser { role, socket, access, tso }
+            }
             Kind::VirtioUser { socket } => Self::VirtioUser { socket },
             Kind::Ring => Self::Ring,
             Kind::Pcap { rx, tx } => Self::Pcap { rx, tx },

@@ -41,6 +41,7 @@ BRIDGE = {
     "bridge_modes": (),
     "bridge_silent": (),
     "bridge_macs": (),
+    "bridge_offloads": (),
 }
 # The same for `./scripts/soak operate`.
 OPERATE = {

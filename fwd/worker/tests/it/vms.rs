@@ -18,7 +18,7 @@ type Burst = ArrayVec<Mbuf, BURST>;
 
 fn vm_port(ground: &Ground, folder: &Path, number: u16, role: Role) -> (Device, Queues) {
     let socket = folder.join(number.to_string());
-    let spec = VhostSpec { number, socket, role, access: SocketAccess::default() };
+    let spec = VhostSpec { number, socket, role, access: SocketAccess::default(), tso: false };
     ground.start(&DeviceSpec::vhost_user(spec).unwrap())
 }
 

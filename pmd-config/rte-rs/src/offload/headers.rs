@@ -1,6 +1,6 @@
 //! The headers of a super-frame, and how they differ from segment to segment.
 
-use super::{Malformed, UDP_CHECKSUM, for_udp, get, put};
+use super::{Malformed, TCP_CHECKSUM, UDP_CHECKSUM, for_udp, get, put};
 use wire::checksum::{self, Sum};
 
 const IP_IN_IP: u8 = 4;
@@ -43,15 +43,16 @@ pub(super) struct Headers {
 
 impl Headers {
     /// `transport_at` is where the sender says that the transport header is. A NIC that merged the
-    /// frames itself does not say.
+    /// frames itself does not say. `frame` may be only the first of its `frame_len` bytes.
     pub(super) fn find(
         frame: &[u8],
+        frame_len: usize,
         transport: Transport,
         transport_at: Option<usize>,
     ) -> Option<Self> {
-        let first = Ip::at(frame, behind_tags(frame)?)?;
+        let first = Ip::at(frame, frame_len, behind_tags(frame)?)?;
         let (tunnel, ip) = match transport_at {
-            Some(at) if at != first.end => (Some(first), first.inner(frame, at)?),
+            Some(at) if at != first.end => (Some(first), first.inner(frame, frame_len, at)?),
             Some(_) | None => (None, first),
         };
         let len = match (transport, ip.protocol) {
@@ -93,6 +94,11 @@ const FIN: u8 = 0x01;
 const PSH: u8 = 0x08;
 const CWR: u8 = 0x80;
 
+/// Whether the TCP header at `start` says that the congestion window was reduced.
+pub(crate) fn has_cwr(frame: &[u8], start: usize) -> bool {
+    frame.get(start + 13).is_some_and(|flags| flags & CWR != 0)
+}
+
 /// Where the IP header of an Ethernet frame is.
 fn behind_tags(frame: &[u8]) -> Option<usize> {
     let mut at = 12;
@@ -124,14 +130,14 @@ struct Ip {
 }
 
 impl Ip {
-    fn at(frame: &[u8], start: usize) -> Option<Self> {
-        let packet = frame.get(start..)?;
+    fn at(frame: &[u8], frame_len: usize, start: usize) -> Option<Self> {
+        let (packet, len) = (frame.get(start..)?, frame_len.checked_sub(start)?);
         let ip = match packet.first()? {
-            first @ 0x45..=0x4f if usize::from(word(packet, 2).ok()?) == packet.len() => {
+            first @ 0x45..=0x4f if usize::from(word(packet, 2).ok()?) == len => {
                 let end = start + usize::from(first & 0x0f) * 4;
                 Self { version: Version::V4, start, end, protocol: *packet.get(9)? }
             }
-            0x60..=0x6f if usize::from(word(packet, 4).ok()?) + 40 == packet.len() => {
+            0x60..=0x6f if usize::from(word(packet, 4).ok()?) + 40 == len => {
                 Self::v6_at(frame, start)?
             }
             _ => return None,
@@ -158,12 +164,14 @@ impl Ip {
 
     /// The header inside this tunnel that ends at `end`. The virtio header does not say where it
     /// begins, and the tunnel's own header may be of any kind, so it is known by its lengths.
-    fn inner(&self, frame: &[u8], end: usize) -> Option<Self> {
+    fn inner(&self, frame: &[u8], frame_len: usize, end: usize) -> Option<Self> {
         let is_tunnel = matches!(self.protocol, UDP | GRE | IP_IN_IP | IPV6_IN_IP);
         if !is_tunnel || end > self.end + TUNNEL_MAX {
             return None;
         }
-        (self.end..end).rev().find_map(|start| Self::at(frame, start).filter(|ip| ip.end == end))
+        (self.end..end)
+            .rev()
+            .find_map(|start| Self::at(frame, frame_len, start).filter(|ip| ip.end == end))
     }
 
     fn rewrite(&self, segment: &mut [u8], place: Place) -> Result<(), Malformed> {
@@ -188,8 +196,8 @@ impl Ip {
         let sequence = u32::from_be_bytes(get(segment, self.end + 4)?).wrapping_add(offset);
         put(segment, self.end + 4, sequence.to_be_bytes())?;
         *segment.get_mut(self.end + 13).ok_or(Malformed)? &= !cleared;
-        put(segment, self.end + 16, [0; 2])?;
-        put(segment, self.end + 16, self.payload_checksum(segment)?.to_be_bytes())
+        put(segment, self.end + TCP_CHECKSUM, [0; 2])?;
+        put(segment, self.end + TCP_CHECKSUM, self.payload_checksum(segment)?.to_be_bytes())
     }
 
     fn rewrite_udp_length(&self, segment: &mut [u8]) -> Result<(), Malformed> {

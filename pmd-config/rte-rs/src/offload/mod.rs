@@ -2,13 +2,14 @@
 //! UDP segmentation, GRO) into the frames of the wire.
 //!
 //! The work is described by a `virtio_net_hdr` (virtio 1.2, section 5.1.6). Neither it nor the frame
-//! is trusted: a container can write both. Nothing here knows of devices or buffers.
+//! is trusted: a container or a VM can write both. Nothing here knows of devices or buffers.
 #![forbid(unsafe_code)]
 
 mod headers;
 #[cfg(test)]
 mod tests;
 
+pub(crate) use headers::has_cwr;
 use headers::{Headers, Place, Transport};
 use wire::checksum;
 
@@ -24,8 +25,9 @@ const GSO_ECN: u8 = 0x80;
 
 /// Where UDP and SCTP have their checksums. The virtio header names no protocol, but no other one
 /// has its checksum at these offsets.
-const UDP_CHECKSUM: usize = 6;
+pub(crate) const UDP_CHECKSUM: usize = 6;
 const SCTP_CHECKSUM: usize = 8;
+pub(crate) const TCP_CHECKSUM: usize = 16;
 
 /// The frame is not what its virtio header says, or asks for an offload that is not known here.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
@@ -59,9 +61,8 @@ pub fn complete_checksum(frame: &mut [u8], partial: PartialChecksum) -> Result<(
 pub struct Segments {
     /// `None`: there is nothing to cut.
     headers: Option<Headers>,
-    /// Bytes at the front that every segment repeats.
     head_len: usize,
-    /// Bytes behind them in every segment but the last.
+    /// Bytes behind the headers in every segment but the last.
     payload_len: usize,
     count: usize,
 }
@@ -83,16 +84,31 @@ impl Segments {
             GSO_UDP_L4 => Transport::Udp,
             _ => return Err(Malformed),
         };
-        let headers = Headers::find(frame, transport, partial.map(|partial| partial.start));
+        let start = partial.map(|partial| partial.start);
+        Self::behind(Headers::find(frame, frame.len(), transport, start), frame.len(), payload_len)
+    }
+
+    /// Of a super-frame of `len` bytes that begins with `first`, and has its TCP header at `start`.
+    pub fn of_tcp(first: &[u8], len: usize, start: usize, mss: usize) -> Result<Self, Malformed> {
+        let transport = Transport::Tcp { has_classic_ecn: true };
+        Self::behind(Headers::find(first, len, transport, Some(start)), len, mss)
+    }
+
+    fn behind(headers: Option<Headers>, len: usize, payload_len: usize) -> Result<Self, Malformed> {
         let headers = headers.filter(|_| payload_len > 0).ok_or(Malformed)?;
         let head_len = headers.end();
-        let count = frame.len().saturating_sub(head_len).div_ceil(payload_len).max(1);
+        let count = len.saturating_sub(head_len).div_ceil(payload_len).max(1);
         Ok(Self { headers: Some(headers), head_len, payload_len, count })
     }
 
     /// How many frames there are, at least 1.
     pub const fn count(&self) -> usize {
         self.count
+    }
+
+    /// Bytes at the front that every segment repeats.
+    pub const fn head_len(&self) -> usize {
+        self.head_len
     }
 
     /// The two parts of `frame` that segment `number` is made of, counted from 0.

@@ -96,6 +96,20 @@ fn tcp_segments_count_on_and_only_the_first_and_the_last_keep_their_flags() {
 }
 
 #[test]
+fn a_super_frame_is_known_by_its_headers_and_its_length() {
+    for family in [V4, V6] {
+        let (whole, start) = (tcp(family, 0, 0, 0, &payload(3001)), transport_at(family).into());
+        let count = |first: usize, len, mss| {
+            Segments::of_tcp(&whole[..first], len, start, mss).map(|segments| segments.count())
+        };
+        assert_eq!(count(start + 32, whole.len(), 1000), Ok(4));
+        assert_eq!(count(start + 31, whole.len(), 1000), Err(Malformed));
+        assert_eq!(count(start + 32, whole.len() - 1, 1000), Err(Malformed));
+        assert_eq!(count(start + 32, whole.len(), 0), Err(Malformed));
+    }
+}
+
+#[test]
 fn udp_segments_are_datagrams_of_their_own() {
     for (family, len) in [(V4, 300), (V4, 301), (V6, 299), (V6, 1)] {
         let data = payload(len);

@@ -128,9 +128,9 @@ impl Socket {
         succeeded(unsafe { dpdk_sys::rte_vhost_driver_register(place.path.as_ptr(), flags) })?;
         let socket = Self(place);
         let path = socket.0.path.as_ptr();
-        let segmentation = dpdk_sys::SLUICE_VHOST_SEGMENTATION;
+        let withheld = if spec.tso { 0 } else { dpdk_sys::SLUICE_VHOST_SEGMENTATION };
         // SAFETY: the path is a C string.
-        succeeded(unsafe { dpdk_sys::rte_vhost_driver_disable_features(path, segmentation) })?;
+        succeeded(unsafe { dpdk_sys::rte_vhost_driver_disable_features(path, withheld) })?;
         let callbacks = &raw const CALLBACKS.0;
         // SAFETY: as above, and the callbacks are static.
         succeeded(unsafe { dpdk_sys::rte_vhost_driver_callback_register(path, callbacks) })?;
@@ -224,7 +224,10 @@ extern "C" fn started(vid: c_int) -> c_int {
     for ring in rings.numbers().filter(|ring| *ring >= existing) {
         rings.disable(ring);
     }
-    port.run(vid, *rings);
+    let mut features = 0;
+    // SAFETY: as above, and `features` is ours to fill in.
+    unsafe { dpdk_sys::rte_vhost_get_negotiated_features(vid, &raw mut features) };
+    port.run(vid, *rings, features);
     ACCEPTED
 }
 

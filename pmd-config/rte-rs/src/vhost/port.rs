@@ -32,6 +32,8 @@ pub(super) struct Port {
 struct Vm {
     /// The library's number of the device that runs.
     vid: AtomicI32,
+    /// The virtio features that it has negotiated.
+    features: AtomicU64,
     has_new_rings: AtomicBool,
     to_vm: SharedPairs,
     from_vm: SharedPairs,
@@ -53,8 +55,8 @@ struct SharedPairs([AtomicU64; 2]);
 impl SharedPairs {
     #[inline]
     fn get(&self) -> Pairs {
-        let [low, high] = self.0.each_ref().map(|half| u128::from(half.load(Ordering::Acquire)));
-        Pairs(high << 64 | low)
+        let (low, high) = (self.0[0].load(Ordering::Acquire), self.0[1].load(Ordering::Acquire));
+        Pairs(u128::from(high) << 64 | u128::from(low))
     }
 
     #[expect(clippy::cast_possible_truncation, reason = "the two halves")]
@@ -79,6 +81,7 @@ impl Port {
     pub(super) fn new() -> Self {
         let vm = Vm {
             vid: AtomicI32::new(NO_VM),
+            features: AtomicU64::new(0),
             has_new_rings: AtomicBool::new(false),
             to_vm: SharedPairs::default(),
             from_vm: SharedPairs::default(),
@@ -96,8 +99,15 @@ impl Port {
         self.vm.vid.load(Ordering::Relaxed) == vid
     }
 
+    /// Whether the VM has negotiated all of these. Outside a burst it may be the last VM.
+    #[inline]
+    pub(super) fn has_features(&self, features: u64) -> bool {
+        self.vm.features.load(Ordering::Relaxed) & features == features
+    }
+
     /// Lets the queues use a device of the library.
-    pub(super) fn run(&self, vid: c_int, rings: Rings) {
+    pub(super) fn run(&self, vid: c_int, rings: Rings, features: u64) {
+        self.vm.features.store(features, Ordering::Relaxed);
         self.set_rings(rings);
         self.vm.vid.store(vid, Ordering::SeqCst);
     }
@@ -173,7 +183,7 @@ mod tests {
     fn a_stop_outlasts_the_burst_under_way_and_admits_no_other() {
         let port = Port::new();
         let has_stopped = AtomicBool::new(false);
-        port.run(7, Rings::default());
+        port.run(7, Rings::default(), 0);
         std::thread::scope(|scope| {
             let frames = port.burst(&port.receiving, |vid| {
                 scope.spawn(|| {

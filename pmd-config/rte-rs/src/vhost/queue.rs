@@ -1,6 +1,8 @@
 //! Bursts from and to all rings of a VM.
 
+use super::VhostSpec;
 use super::library::Socket;
+use super::offloaded::{AcceptedOffloads, features_for};
 use super::port::Port;
 use super::rings::{self, Rings};
 use crate::mbuf::Mbuf;
@@ -16,14 +18,23 @@ use std::sync::Arc;
 /// then reads a frame from a packed ring even if there is no place left for it.
 const FEWEST: usize = 2;
 
+/// Bytes that a burst of super-frames should have at most, so that they are still in the core's own
+/// cache when they are copied out.
+const CACHED_LEN: usize = 256 << 10;
+
 /// The only two queues of a socket that has just been opened.
 pub(super) fn pair(
     socket: &Arc<Socket>,
+    spec: &VhostSpec,
     pool: &Mempool,
     frame_octets_max: u32,
 ) -> (Receiver, Sender) {
-    let share = || Share { port: Arc::clone(socket.port()), _socket: Arc::clone(socket) };
-    let receiver = Receiver { share: share(), pool: pool.clone(), first: 0, was_empty: true };
+    let share = || Share {
+        port: Arc::clone(socket.port()),
+        has_offloads: spec.tso,
+        _socket: Arc::clone(socket),
+    };
+    let receiver = Receiver { share: share(), pool: pool.clone(), first: 0, per_ring: FEWEST };
     (receiver, Sender { share: share(), frame_octets_max })
 }
 
@@ -31,6 +42,7 @@ pub(super) fn pair(
 #[derive(Debug)]
 struct Share {
     port: Arc<Port>,
+    has_offloads: bool,
     _socket: Arc<Socket>,
 }
 
@@ -41,16 +53,26 @@ pub(crate) struct Receiver {
     pool: Mempool,
     /// Where the next round over the rings starts, so that a full ring does not starve the others.
     first: u16,
-    was_empty: bool,
+    /// How many frames to ask a ring for. Few after an empty round: for a packed ring the library
+    /// takes as many buffers from the pool as it is asked for, before it looks.
+    per_ring: usize,
 }
 
 impl Receiver {
+    pub(crate) const fn has_offloads(&self) -> bool {
+        self.share.has_offloads
+    }
+
     /// Fills `places` from the front with buffers that are the caller's then, and says how many.
     #[inline(never)]
     pub(crate) fn receive(&mut self, places: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
         let port = &*self.share.port;
-        // For a packed ring the library takes as many buffers from the pool as it is asked for, before it looks.
-        let most = if self.was_empty { FEWEST } else { BURST };
+        let most = std::mem::replace(&mut self.per_ring, FEWEST);
+        let dequeue = if self.share.has_offloads {
+            dpdk_sys::sluice_vhost_receive_offloaded
+        } else {
+            dpdk_sys::sluice_vhost_receive
+        };
         let (pool, first) = (self.pool.as_raw(), &mut self.first);
         let count = port.burst(&port.receiving, |vid| {
             if port.take_new_rings() {
@@ -70,19 +92,25 @@ impl Receiver {
                 let (ring, free) = (rings::from_vm(pair), free.as_mut_ptr().cast());
                 // SAFETY: the device lives during a burst, only this queue reads its rings (`&mut
                 // self`), the pool is never freed, and `free` has `room` places.
-                let got = unsafe { dpdk_sys::sluice_vhost_receive(vid, ring, pool, free, room) };
+                let got = unsafe { dequeue(vid, ring, pool, free, room) };
                 count += usize::from(got.min(room));
             }
             count
         });
-        self.was_empty = count == 0;
         if count > 0 {
             // SAFETY: so many places hold a pointer to a buffer that is ours, which an `Mbuf` is.
             let frames = unsafe { std::slice::from_raw_parts(places.as_ptr().cast(), count) };
             port.receiving.count(frames);
+            self.per_ring = if self.share.has_offloads { cached_count(frames) } else { BURST };
         }
         count
     }
+}
+
+/// How many frames like these make [`CACHED_LEN`].
+fn cached_count(frames: &[Mbuf]) -> usize {
+    let longest = frames.iter().map(Mbuf::frame_len).fold(1, u32::max);
+    (CACHED_LEN / longest as usize).clamp(FEWEST, BURST)
 }
 
 /// Tells the VM that its rings are polled, which saves it an exit to the host for every frame.
@@ -104,6 +132,10 @@ pub(crate) struct Sender {
 }
 
 impl Sender {
+    pub(crate) fn accepted_offloads(&self) -> Option<AcceptedOffloads> {
+        self.share.has_offloads.then(|| AcceptedOffloads(Arc::clone(&self.share.port)))
+    }
+
     pub(crate) const fn frame_octets_max(&self) -> u32 {
         self.frame_octets_max
     }
@@ -139,14 +171,15 @@ impl Sender {
             let frames = &frames[..frames.len().min(BURST)];
             if enabled.count() == 1 {
                 // SAFETY: the device lives during a burst, and only this queue fills its rings.
-                return unsafe { enqueue(vid, first, frames) };
+                return unsafe { enqueue(&self.share, vid, first, frames) };
             }
             let pair_of = |frame: &Mbuf| enabled.of_flow(flow_hash(frame.bytes())).unwrap_or(first);
             let pairs: ArrayVec<u16, BURST> = frames.iter().map(pair_of).collect();
             let mut count = 0;
             for run in pairs.chunk_by(|a, b| a == b) {
+                let frames = &frames[count..count + run.len()];
                 // SAFETY: as above.
-                let taken = unsafe { enqueue(vid, run[0], &frames[count..count + run.len()]) };
+                let taken = unsafe { enqueue(&self.share, vid, run[0], frames) };
                 count += taken;
                 if taken < run.len() {
                     break;
@@ -164,12 +197,19 @@ impl Sender {
 /// # Safety
 /// The library's device `vid` lives, and no other thread fills its rings.
 #[inline]
-unsafe fn enqueue(vid: c_int, pair: u16, frames: &[Mbuf]) -> usize {
+unsafe fn enqueue(share: &Share, vid: c_int, pair: u16, frames: &[Mbuf]) -> usize {
+    let (send, count): (unsafe extern "C" fn(_, _, _, _) -> _, _) = if share.has_offloads {
+        // Another driver may have started since the frames were found to suit the VM.
+        let suits = |frame: &&Mbuf| share.port.has_features(features_for(frame));
+        (dpdk_sys::sluice_vhost_send_offloaded, frames.iter().take_while(suits).count())
+    } else {
+        (dpdk_sys::rte_vhost_enqueue_burst, frames.len())
+    };
     #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
-    let count = frames.len().min(BURST) as u16;
+    let count = count.min(BURST) as u16;
     let raw = frames.as_ptr().cast::<*mut rte_mbuf>().cast_mut();
-    // SAFETY: an `Mbuf` is a pointer to its buffer. The library reads the list and the frames, none
-    // of which asks for an offload, and keeps neither.
-    let taken = unsafe { dpdk_sys::rte_vhost_enqueue_burst(vid, rings::to_vm(pair), raw, count) };
+    // SAFETY: an `Mbuf` is a pointer to its buffer. The library reads the list and the frames, and
+    // keeps neither.
+    let taken = unsafe { send(vid, rings::to_vm(pair), raw, count) };
     usize::from(taken.min(count))
 }

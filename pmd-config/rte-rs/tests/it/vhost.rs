@@ -34,7 +34,13 @@ impl Host {
     }
 
     fn spec(&self, number: u16, role: Role) -> VhostSpec {
-        VhostSpec { number, socket: self.socket(number), role, access: SocketAccess::default() }
+        VhostSpec {
+            number,
+            socket: self.socket(number),
+            role,
+            access: SocketAccess::default(),
+            tso: false,
+        }
     }
 
     fn open(&self, spec: VhostSpec) -> Result<Port, DeviceError> {

@@ -28,6 +28,17 @@ fn an_owner_and_a_group_are_names_or_numbers() {
 }
 
 #[test]
+fn tso_is_off_unless_it_is_asked_for() {
+    for (keys, expected) in [("", false), ("tso = true", true), ("tso = 'true'", true)] {
+        assert!(matches!(kind(&server(keys)), Kind::VhostUser { tso, .. } if tso == expected));
+    }
+    refused(
+        &format!("[interfaces.a]\n{}", server("tso = 'v4'")),
+        &["4:7 interfaces.a.tso: \"v4\" is not a value of this key; write true or false"],
+    );
+}
+
+#[test]
 fn a_mode_is_octal_however_it_is_written() {
     for typed in ["'0660'", "'660'", "'0o660'", "0o660", "660"] {
         assert_eq!(access(&format!("mode = {typed}")).mode, Some(0o660), "{typed}");

@@ -1,0 +1,91 @@
+//! A super-frame passes whole only where its segments would have gone the same way.
+
+use std::time::Duration;
+
+use bridge_model::site;
+use bridge_model::types::InterfaceId;
+use fwd::Frame;
+use fwd::heap::HeapFrame;
+use fwd::mac::Isa;
+
+use crate::bench::{Bench, HZ, Seen};
+use crate::random::Random;
+use crate::{generate, overlay};
+
+const NOW: Duration = Duration::from_secs(1);
+const TRUNK: InterfaceId = InterfaceId(0);
+const VM: InterfaceId = InterfaceId(1);
+/// What follows the first segment.
+const REST: [u8; 200] = [0x77; 200];
+
+/// What becomes of a super-frame that begins with `segment`. `None` if it comes back.
+fn whole(bench: &mut Bench, from: InterfaceId, segment: &[u8], is_taken: bool) -> Option<Seen> {
+    let bytes = [segment, &REST].concat();
+    let frame = (HeapFrame::new(&bytes), segment.len());
+    let back = bench.worker.forward_offloaded(&mut bench.io, from, frame, |_, _| is_taken, HZ);
+    bench.worker.flush(&mut bench.io, HZ);
+    let seen = bench.seen();
+    let Err(back) = back else { return Some(seen) };
+    assert_eq!((back.bytes(), seen), (&bytes[..], Seen::default()));
+    None
+}
+
+#[test]
+fn what_passes_whole_leaves_as_its_first_segment_does() {
+    let mut passed = 0;
+    for seed in 0..12 {
+        let mut random = Random::new(seed);
+        let topology = overlay::topology(&mut random, seed);
+        let mut bench = Bench::new(topology, generate::view(), Isa::detect());
+        for _ in 0..1500 {
+            let mut segment = generate::frame(&mut random);
+            segment.resize(segment.len().max(80), 0);
+            let from = InterfaceId(random.below(generate::INTERFACES.into()) as u16);
+            // Before and after its source is learned.
+            for _ in 0..2 {
+                let whole = whole(&mut bench, from, &segment, true);
+                let mut expected = bench.frame(NOW, from, &segment);
+                let Some(whole) = whole else { continue };
+                expected.sent[0].1.extend(REST);
+                assert_eq!(whole, expected, "seed {seed}");
+                passed += 1;
+            }
+        }
+    }
+    assert!(passed > 100, "{passed}");
+}
+
+fn segment(to: u8, from: u8, tag: &[u8], packet_len: usize) -> Vec<u8> {
+    [&[2, 0, 0, 0, 0, to, 2, 0, 0, 0, 0, from], tag, &[8, 0], &vec![0; packet_len]].concat()
+}
+
+/// Station 1 is known behind the VM's port, and station 2 behind the trunk.
+fn bench(trunk_keys: &str) -> Bench {
+    let site = "
+hosts: [{name: gw}]
+bridges: [{name: web}]
+gatewayBridges: [{name: g}]
+trunks: [{name: t, gatewayBridge: g, host: gw, interface: eth0, KEYS}]
+vlanLinks: [{gatewayBridge: g, vid: 10, bridge: web}]
+accessPorts: [{name: vm, bridge: web, host: gw, interface: eth1}]";
+    let topology = site::parse("site.yaml", &site.replace("KEYS", trunk_keys)).unwrap();
+    let mut bench = Bench::new(topology, generate::view(), Isa::detect());
+    bench.frame(NOW, VM, &segment(2, 1, &[], 100));
+    bench.frame(NOW, TRUNK, &segment(1, 2, &[0x81, 0, 0, 10], 100));
+    bench
+}
+
+#[test]
+fn a_super_frame_comes_back_unless_its_case_is_plain() {
+    let full = segment(2, 1, &[], 1500);
+    assert!(whole(&mut bench(""), VM, &full, true).is_some());
+    for (why, keys, segment, is_taken) in [
+        ("the device does not take it", "", &full, false),
+        ("its segments exceed the MTU", "", &segment(2, 1, &[], 1501), true),
+        ("its destination is unknown", "", &segment(3, 1, &[], 1500), true),
+        ("its source is new", "", &segment(2, 3, &[], 1500), true),
+        ("the trunk is mirrored", "mirrorTo: eth5", &full, true),
+    ] {
+        assert_eq!(whole(&mut bench(keys), VM, segment, is_taken), None, "{why}");
+    }
+}

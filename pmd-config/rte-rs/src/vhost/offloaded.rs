@@ -1,0 +1,166 @@
+//! Frames in which a VM has left work to its NIC, and which VMs can take them as they are.
+
+use super::port::Port;
+use crate::mbuf::Mbuf;
+use crate::mempool::Mempool;
+use crate::offload::{self, Malformed, PartialChecksum, Segments};
+use crate::queue::BURST;
+use arrayvec::ArrayVec;
+use dpdk_sys::{SLUICE_TX_CHECKSUM, SLUICE_TX_IPV4, SLUICE_TX_TCP_SEG, SLUICE_TX_UDP};
+use std::sync::Arc;
+
+/// What a driver can receive (virtio 1.2, section 5.1.3).
+const GUEST_CSUM: u64 = 1 << 1;
+const GUEST_TSO4: u64 = 1 << 7;
+const GUEST_TSO6: u64 = 1 << 8;
+
+/// Bounds the work that one frame can ask for: 64 KiB in segments of 64 bytes.
+const SEGMENTS_MAX: usize = 1024;
+
+/// The virtio features without which a VM cannot receive the frame.
+#[inline]
+pub(super) const fn features_for(frame: &Mbuf) -> u64 {
+    match frame.head().ol_flags {
+        flags if flags & SLUICE_TX_CHECKSUM == 0 => 0,
+        flags if flags & SLUICE_TX_TCP_SEG == 0 => GUEST_CSUM,
+        flags if flags & SLUICE_TX_IPV4 == 0 => GUEST_CSUM | GUEST_TSO6,
+        _ => GUEST_CSUM | GUEST_TSO4,
+    }
+}
+
+/// Tells any worker what the VM of a device with offloads has negotiated.
+#[derive(Clone, Debug)]
+pub struct AcceptedOffloads(pub(super) Arc<Port>);
+
+impl AcceptedOffloads {
+    /// Whether the VM takes the frame with this work left undone.
+    #[inline]
+    pub fn cover(&self, offload: &Offload) -> bool {
+        offload.features.is_some_and(|needed| self.0.has_features(needed))
+    }
+}
+
+/// Why a frame, or the rest of it, cannot become frames of the wire.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, thiserror::Error)]
+pub enum OffloadError {
+    /// The VM is at fault.
+    #[error(transparent)]
+    Malformed(#[from] Malformed),
+    /// The VM's MTU is larger than any of this host.
+    #[error("a segment is longer than a buffer")]
+    TooLong,
+    /// The pool has run dry.
+    #[error("there is no buffer for a segment")]
+    NoBuffer,
+}
+
+/// The work that a VM has left undone in one frame: its checksum, and perhaps TCP segmentation.
+#[derive(Clone, Copy, Debug)]
+pub struct Offload {
+    /// What another VM needs to take the frame as it is. `None`: no VM can.
+    features: Option<u64>,
+    work: Work,
+    wire_len: usize,
+}
+
+#[derive(Clone, Copy, Debug)]
+enum Work {
+    Checksum(PartialChecksum),
+    Segmentation(Segments),
+}
+
+impl Offload {
+    /// Whether there is any in a frame from a queue [with offloads](crate::RxQueue::has_offloads).
+    #[inline]
+    pub const fn is_in(frame: &Mbuf) -> bool {
+        frame.head().ol_flags & SLUICE_TX_CHECKSUM != 0
+    }
+
+    /// Checks the work that [is in](Self::is_in) a frame as it was received.
+    pub fn of(frame: &Mbuf) -> Result<Self, OffloadError> {
+        let (flags, lengths) = (frame.head().ol_flags, frame.head().tx_offload);
+        // `tso_segsz:16 | l4_len:8 | l3_len:9 | l2_len:7`, as vhost.c asserts.
+        let start = (lengths & 0x7f) as usize + (lengths >> 7 & 0x1ff) as usize;
+        let mss = (lengths >> 24 & 0xffff) as usize;
+        let (features, len) = (Some(features_for(frame)), frame.frame_len() as usize);
+        if flags & SLUICE_TX_TCP_SEG == 0 {
+            let is_udp = flags & SLUICE_TX_CHECKSUM == SLUICE_TX_UDP;
+            let offset = if is_udp { offload::UDP_CHECKSUM } else { offload::TCP_CHECKSUM };
+            let work = Work::Checksum(PartialChecksum { start, offset });
+            return Ok(Self { features, work, wire_len: len });
+        }
+        let segments = Segments::of_tcp(frame.bytes(), len, start, mss)?;
+        let wire_len = len.min(segments.head_len() + mss);
+        if segments.count() > SEGMENTS_MAX {
+            return Err(Malformed.into());
+        }
+        if wire_len > frame.bytes().len() {
+            return Err(OffloadError::TooLong);
+        }
+        // The library cannot tell a VM that CWR belongs to the first segment alone.
+        let features = features.filter(|_| !offload::has_cwr(frame.bytes(), start));
+        Ok(Self { features, work: Work::Segmentation(segments), wire_len })
+    }
+
+    /// Bytes of the longest frame that a wire would carry for it. The first buffer has so many.
+    pub const fn wire_len(&self) -> usize {
+        self.wire_len
+    }
+
+    /// Does the work, and gives `emit` the frames of the wire in order. If that fails, `frame`
+    /// comes back to stand for those that are missing.
+    pub fn finish(
+        &self,
+        mut frame: Mbuf,
+        pool: &Mempool,
+        mut emit: impl FnMut(Mbuf),
+    ) -> Result<(), (Mbuf, OffloadError)> {
+        match &self.work {
+            Work::Checksum(partial) => {
+                if let Err(error) = offload::complete_checksum(frame.bytes_mut(), *partial) {
+                    return Err((frame, error.into()));
+                }
+                let head = frame.head_mut();
+                (head.ol_flags, head.tx_offload) = (0, 0);
+                emit(frame);
+                Ok(())
+            }
+            Work::Segmentation(segments) => {
+                self.cut(&frame, segments, pool, emit).map_err(|error| (frame, error))
+            }
+        }
+    }
+
+    fn cut(
+        &self,
+        frame: &Mbuf,
+        segments: &Segments,
+        pool: &Mempool,
+        mut emit: impl FnMut(Mbuf),
+    ) -> Result<(), OffloadError> {
+        let mut parts = frame.parts();
+        let first = parts.next().and_then(|first| first.split_at_checked(segments.head_len()));
+        let (head, mut part) = first.ok_or(Malformed)?;
+        let mut buffers = ArrayVec::<Mbuf, BURST>::new();
+        for number in 0..segments.count() {
+            if buffers.is_empty() && !pool.allocate_bulk(&mut buffers, segments.count() - number) {
+                return Err(OffloadError::NoBuffer);
+            }
+            let mut segment = buffers.pop().ok_or(OffloadError::NoBuffer)?;
+            let mut piece = head;
+            while !piece.is_empty() {
+                if !segment.append(piece) {
+                    return Err(OffloadError::TooLong);
+                }
+                if part.is_empty() {
+                    part = parts.next().unwrap_or_default();
+                }
+                let missing = self.wire_len.saturating_sub(segment.bytes().len());
+                (piece, part) = part.split_at(missing.min(part.len()));
+            }
+            segments.finish(segment.bytes_mut(), number)?;
+            emit(segment);
+        }
+        Ok(())
+    }
+}
