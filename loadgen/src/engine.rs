@@ -3,11 +3,13 @@
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use arrayvec::ArrayVec;
 use bridge_model::types::MacAddr;
-use rte_rs::{BURST, Mbuf, Mempool, RxQueue, TxQueue, free_bulk, ticks};
+use rte_rs::direct::{BATCH, Port};
+use rte_rs::ticks;
 use serde::Serialize;
 
+use crate::intervals::{Backlog, Intervals};
+use crate::lacp::LacpFrame;
 use crate::latency::{Curve, Latency, Quantiles};
 use crate::profile::Stream;
 use crate::sink::Sink;
@@ -16,24 +18,23 @@ use crate::steady::Steady;
 use crate::tally::Tally;
 use crate::tunnel::{ArpFrame, Tunnel};
 
-/// An interface as the loop sees it.
-#[derive(Debug)]
-struct Port {
-    /// A peer chooses by which of them its frames come.
-    receive: Vec<RxQueue>,
-    transmit: TxQueue,
-    /// Made and not yet taken by the device. All of one stream.
-    waiting: ArrayVec<Mbuf, BURST>,
-}
-
 /// The devices and what is needed to use them.
 #[derive(Debug)]
 pub struct Engine {
-    ports: Vec<Port>,
-    pool: Mempool,
+    ports: Vec<Box<dyn Port>>,
+    /// By port.
+    owed: Vec<Owed>,
+    answers_lacp: bool,
     ticks_per_second: u64,
     /// Runs so far: frames of an earlier one are told apart.
     runs: u16,
+}
+
+/// Answers that have found no room yet. Streams wait for them.
+#[derive(Clone, Debug, Default)]
+struct Owed {
+    arp: Option<ArpFrame>,
+    lacp: Option<LacpFrame>,
 }
 
 /// How long a run sends.
@@ -41,6 +42,8 @@ pub struct Engine {
 pub enum Length {
     /// For so long.
     For(Duration),
+    /// The same, and nobody asks what was lost.
+    Roughly(Duration),
     /// Until every flow has had one frame, but no longer than this.
     Once(Duration),
 }
@@ -75,6 +78,10 @@ pub struct Outcome {
     pub received_meanwhile: u64,
     /// Frames per second while neither side was interrupted.
     pub steady_rate: f64,
+    /// Frames per second in the median interval; `None` if the run was shorter than one.
+    pub median_rate: Option<f64>,
+    /// The share of the time in which a device had more frames than it could take.
+    pub backlog: f64,
     /// The share of bursts that a device took only in part: it, and not the generator, was slow.
     pub device_full: f64,
     /// One for each stream.
@@ -100,32 +107,39 @@ impl Outcome {
 struct Offers {
     all: u64,
     full: u64,
+    /// The source that goes first. They take turns, or one would get all the room of a shared port.
+    first: usize,
 }
 
 /// How long the loop goes on after the last frame that arrived: longer than any queue holds one.
 const SILENCE: Duration = Duration::from_millis(200);
+/// The same if no frame is missing, or none is missed.
+const SHORT_SILENCE: Duration = Duration::from_millis(20);
+/// Batches received from a port before the next is sent. A device drops what finds the way back full.
+const RECEIVE_BATCHES: usize = 4;
+/// The shortest turn of the loop while the device is full and no latency is measured. Each look at a ring
+/// takes a cache line from the device, and slows it.
+const TURN: Duration = Duration::from_micros(2);
 /// Between two questions for the MAC of a tunnel's other end.
 const ASK_AGAIN: Duration = Duration::from_millis(10);
 /// How long it goes on at most: in a loop of the network frames never end.
 const SETTLE_MAX: Duration = Duration::from_secs(5);
 
 impl Engine {
-    /// For these queues, each with the position of its interface. The first pair of an interface
-    /// sends.
-    pub fn new(
-        queues: impl Iterator<Item = (usize, (RxQueue, TxQueue))>,
-        pool: Mempool,
-        ticks_per_second: u64,
-    ) -> Self {
-        let mut ports: Vec<Port> = Vec::new();
-        for (index, (receive, transmit)) in queues {
-            if let Some(port) = ports.get_mut(index) {
-                port.receive.push(receive);
-            } else {
-                ports.push(Port { receive: vec![receive], transmit, waiting: ArrayVec::new() });
-            }
+    /// For these ports, in the order of their interfaces.
+    pub fn new(ports: Vec<Box<dyn Port>>, ticks_per_second: u64) -> Self {
+        Self {
+            owed: vec![Owed::default(); ports.len()],
+            answers_lacp: false,
+            ports,
+            ticks_per_second,
+            runs: 0,
         }
-        Self { ports, pool, ticks_per_second, runs: 0 }
+    }
+
+    /// Makes every port an LACP partner while streams run.
+    pub const fn answer_lacp(&mut self) {
+        self.answers_lacp = true;
     }
 
     /// Sends these streams, then waits for what is still under way. For a thread with a core of its
@@ -136,12 +150,12 @@ impl Engine {
         length: Length,
         mut watch: Watch<'_>,
     ) -> Result<Outcome, hdrhistogram::CreationError> {
-        self.runs += 1;
-        let (Length::For(duration) | Length::Once(duration)) = length;
+        self.runs = self.runs.wrapping_add(1);
+        let (Length::For(duration) | Length::Roughly(duration) | Length::Once(duration)) = length;
         let end = self.to_ticks(duration);
         let source = |(index, stream): (u16, &Stream)| {
             let frames = match length {
-                Length::For(_) => u64::MAX,
+                Length::For(_) | Length::Roughly(_) => u64::MAX,
                 Length::Once(_) => u64::from(stream.flows().count()),
             };
             Source::new(stream, index, self.runs, frames, self.ticks_per_second)
@@ -150,8 +164,12 @@ impl Engine {
             (0..).zip(streams).map(|each| (each.1.from, source(each))).collect();
         let mut sink = Sink::new(streams, self.runs, self.ticks_per_second)?;
         let mut steady = Steady::new(self.ticks_per_second)?;
+        let mut intervals = Intervals::new(self.ticks_per_second)?;
+        let mut backlog = Backlog::new(self.ticks_per_second);
         let mut offers = Offers::default();
         let mut next_report = self.ticks_per_second;
+        let is_paced = streams.iter().any(|stream| stream.rate.is_some());
+        let turn = if is_paced { 0 } else { self.to_ticks(TURN) };
 
         let start = ticks();
         let sent_for = loop {
@@ -160,16 +178,23 @@ impl Engine {
             if now >= end || done || watch.stop.load(Ordering::Relaxed) {
                 break now;
             }
-            self.send(&mut sources, now, &mut offers);
+            if !self.send(&mut sources, now, &mut offers) {
+                backlog.note(now);
+                while ticks() - start < now + turn {
+                    std::hint::spin_loop();
+                }
+            }
             self.receive(&mut sink, start);
             steady.look(now, || sink.received());
+            intervals.look(now, || sink.received());
             if now >= next_report {
                 next_report += self.ticks_per_second;
                 self.report(&mut watch, &sink, &sources, now);
             }
         };
         let received_meanwhile = sink.received();
-        self.settle(&mut sink, start);
+        let sent = sources.iter().map(|(_, source)| source.tally(end).sent).sum();
+        self.settle(&mut sink, start, if matches!(length, Length::For(_)) { sent } else { 0 });
         let quantiles = sink.latencies().map(Latency::quantiles);
         // After a pause, paced streams catch up: those milliseconds are the best, and say nothing.
         let offered: f64 = streams.iter().map(|stream| stream.rate.unwrap_or(f64::INFINITY)).sum();
@@ -177,6 +202,8 @@ impl Engine {
             sent_for: self.to_duration(sent_for),
             received_meanwhile,
             steady_rate: steady.per_second().min(offered),
+            median_rate: intervals.median(),
+            backlog: ratio(backlog.ticks(sent_for), sent_for),
             device_full: ratio(offers.full, offers.all),
             streams: tallies(&sink, &sources, sent_for.min(end)).zip(quantiles).collect(),
             latency: Curve::of(sink.latencies()),
@@ -185,42 +212,46 @@ impl Engine {
         })
     }
 
+    /// A batch of each source; whether the devices took all that was due.
     #[inline]
-    fn send(&mut self, sources: &mut [(usize, Source)], now: u64, offers: &mut Offers) {
-        for (from, source) in sources {
-            let Some(port) = self.ports.get_mut(*from) else { continue };
-            if port.waiting.is_empty() {
-                source.fill(&mut port.waiting, &self.pool, now);
-            }
-            if !port.waiting.is_empty() {
-                port.transmit.transmit(&mut port.waiting);
-                offers.all += 1;
-                offers.full += u64::from(!port.waiting.is_empty());
-            }
+    fn send(&mut self, sources: &mut [(usize, Source)], now: u64, offers: &mut Offers) -> bool {
+        let full = offers.full;
+        offers.first = if offers.first + 1 < sources.len() { offers.first + 1 } else { 0 };
+        let (later, sooner) = sources.split_at_mut(offers.first);
+        for (from, source) in sooner.iter_mut().chain(later) {
+            let owes = self.owed.get(*from).is_some_and(|to| to.arp.is_some() || to.lacp.is_some());
+            let due = if owes { 0 } else { source.due(now) };
+            let Some(port) = self.ports.get_mut(*from).filter(|_| due > 0) else { continue };
+            let sent = port.send(due, source.room(), &mut |buffers| source.fill(buffers, now));
+            offers.all += 1;
+            offers.full += u64::from(sent < due);
         }
+        offers.full == full
     }
 
-    /// One burst of each queue; whether there was any frame of ours.
+    /// What has come; whether there was any frame of ours.
     #[inline]
     fn receive(&mut self, sink: &mut Sink, start: u64) -> bool {
-        let (mut frames, foreign) = (0, sink.foreign);
-        for (index, port) in self.ports.iter_mut().enumerate() {
-            for queue in &mut port.receive {
-                let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
-                if queue.receive(&mut burst) == 0 {
-                    continue;
-                }
-                let now = ticks() - start;
-                for mbuf in &burst {
-                    if let Some(answer) = sink.judge(index, mbuf.bytes(), now) {
-                        speak(&mut port.transmit, &self.pool, &answer);
+        let (mut total, foreign) = (0, sink.foreign);
+        for (index, (port, owed)) in self.ports.iter_mut().zip(&mut self.owed).enumerate() {
+            for _ in 0..RECEIVE_BATCHES {
+                let count = port.receive(&mut |frames| {
+                    if let Some(answer) = sink.judge(index, frames, ticks() - start) {
+                        owed.arp = Some(answer);
                     }
+                });
+                total += count as u64;
+                if count < BATCH {
+                    break;
                 }
-                frames += burst.len() as u64;
-                free_bulk(&mut burst);
             }
+            if let Some(answer) = sink.lacp_answer.take_if(|_| self.answers_lacp) {
+                owed.lacp = Some(answer);
+            }
+            owed.arp.take_if(|answer| speak(port.as_mut(), answer));
+            owed.lacp.take_if(|answer| speak(port.as_mut(), answer));
         }
-        frames > sink.foreign - foreign
+        total > sink.foreign - foreign
     }
 
     /// Asks for the MACs of the other ends of tunnels, each at its interface, and answers their questions
@@ -242,41 +273,35 @@ impl Engine {
             for ((index, tunnel), mac) in tunnels.iter().zip(&mut heard) {
                 let Some(port) = self.ports.get_mut(*index) else { continue };
                 if ask {
-                    speak(&mut port.transmit, &self.pool, &tunnel.question());
+                    speak(port.as_mut(), &tunnel.question());
                 }
-                for queue in &mut port.receive {
-                    let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
-                    queue.receive(&mut burst);
-                    for (sender, answer) in
-                        burst.iter().filter_map(|mbuf| tunnel.hear(mbuf.bytes()))
-                    {
-                        *mac = Some(sender);
-                        if let Some(answer) = answer {
-                            speak(&mut port.transmit, &self.pool, &answer);
-                        }
+                let mut answer = None;
+                port.receive(&mut |frames| {
+                    for (sender, asked) in frames.iter().filter_map(|frame| tunnel.hear(frame)) {
+                        (*mac, answer) = (Some(sender), asked.or(answer));
                     }
-                    free_bulk(&mut burst);
+                });
+                if let Some(answer) = answer {
+                    speak(port.as_mut(), &answer);
                 }
             }
         }
         heard
     }
 
-    /// Hands over what is made, and receives until nothing has come for a while.
-    fn settle(&mut self, sink: &mut Sink, start: u64) {
-        let (silence, most) = (self.to_ticks(SILENCE), self.to_ticks(SETTLE_MAX));
+    /// Receives until nothing has come for a while; for longer while fewer than `awaited` frames have.
+    fn settle(&mut self, sink: &mut Sink, start: u64, awaited: u64) {
+        let [short, long, most] = [SHORT_SILENCE, SILENCE, SETTLE_MAX].map(|at| self.to_ticks(at));
         let begin = ticks();
         let mut last = begin;
-        while ticks() - last < silence && ticks() - begin < most {
-            for port in &mut self.ports {
-                port.transmit.transmit(&mut port.waiting);
-            }
+        while ticks() - begin < most {
+            let silence = if sink.received() < awaited { long } else { short };
+            let is_over = ticks() - last >= silence;
             if self.receive(sink, start) {
                 last = ticks();
+            } else if is_over {
+                break;
             }
-        }
-        for port in &mut self.ports {
-            free_bulk(&mut port.waiting);
         }
     }
 
@@ -302,17 +327,16 @@ impl Engine {
     }
 }
 
-/// Sends a frame that belongs to no stream, if there is a buffer and room for it: it is asked for again.
+/// Sends a frame that belongs to no stream; false if there is no room.
 #[cold]
-fn speak(transmit: &mut TxQueue, pool: &Mempool, frame: &ArpFrame) {
-    let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();
-    if let Some(mut mbuf) = pool.allocate()
-        && mbuf.append(frame)
-    {
-        burst.push(mbuf);
-    }
-    transmit.transmit(&mut burst);
-    free_bulk(&mut burst);
+#[expect(clippy::cast_possible_truncation, reason = "a short frame")]
+fn speak(port: &mut dyn Port, frame: &[u8]) -> bool {
+    let mut write = |buffers: &mut [&mut [u8]]| {
+        for buffer in buffers {
+            buffer.copy_from_slice(frame);
+        }
+    };
+    port.send(1, frame.len() as u16, &mut write) == 1
 }
 
 /// What the sources made of the frames that were due before `end`, and what the sink counted of them.

@@ -161,16 +161,28 @@ impl Flows {
 
     /// The flow of the frame with this number.
     #[inline]
-    #[expect(clippy::cast_possible_truncation, reason = "a lane is below the number of VLANs")]
-    pub fn take(&mut self, sequence: u64) -> Flow {
-        let flow = match self.order {
+    pub const fn take(&mut self, sequence: u64) -> Flow {
+        let index = self.next_index(sequence);
+        self.get(index)
+    }
+
+    /// The index of that flow.
+    #[inline]
+    pub const fn next_index(&mut self, sequence: u64) -> u32 {
+        match self.order {
             Order::Incremental => {
                 let flow = self.next;
                 self.next = if flow + 1 == self.count { 0 } else { flow + 1 };
                 flow
             }
             Order::Random => scatter(sequence, self.count),
-        };
+        }
+    }
+
+    /// The flow with an index below their count.
+    #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "a lane is below the number of VLANs")]
+    pub const fn get(&self, flow: u32) -> Flow {
         Flow {
             source: self.source.first + self.source.index.of(flow),
             destination: self.destination.first + self.destination.index.of(flow),

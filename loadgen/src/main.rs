@@ -20,9 +20,10 @@ const INTERFACE: &str = "trunk:kind=memif,socket=/run/trunk.sock";
 const TUNNEL: &str = "up:kind=vxlan,local=192.0.2.2,remote=192.0.2.1";
 const STREAM: &str = "up:from=trunk,to=access,vlan=100,arrives=untagged,stations=1000";
 
-/// Sends frames over DPDK devices, receives and verifies them.
+/// Sends frames, receives and verifies them.
 #[derive(Debug, Parser)]
 #[command(name = "sluice-loadgen", version)]
+#[expect(clippy::struct_excessive_bools, reason = "flags")]
 struct Cli {
     /// Interfaces and streams as a TOML file.
     profile: Option<PathBuf>,
@@ -48,11 +49,16 @@ struct Cli {
     /// How long to wait for the links to come up.
     #[arg(long, value_name = "SECONDS", default_value = "10", value_parser = seconds)]
     wait: Duration,
+    /// Also wait, as long again, until the device forwards every stream in both directions.
+    #[arg(long)]
+    wait_for_forwarding: bool,
+    /// Answer LACP, as a switch with all interfaces in one LAG would.
+    #[arg(long)]
+    lacp: bool,
     /// The CPU to poll on; `auto` picks one without knowing which CPU the device under test uses.
     #[arg(long, default_value = "auto")]
     cpu: String,
-    /// Queue pairs of each memif server: as many as its peer uses. Open vSwitch uses one for each of
-    /// its polling threads and one more.
+    /// Has no effect: a memif server takes as many queues as its client brings.
     #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u16).range(1..=16))]
     queues: u16,
     /// Print a line of JSON every second.
@@ -110,10 +116,18 @@ fn run(cli: &Cli, report: &mut Report) -> Result<(), Failure> {
     let folder = tempfile::tempdir()?;
     let profile = Profile::parse(&text(cli)?, folder.path(), &cli.cpu)?;
     let streams = profile.streams.clone();
-    let mut session = Session::open(profile, cli.queues)?;
+    let mut session = Session::open(profile)?;
+    if cli.lacp {
+        session.answer_lacp();
+    }
     report.cpu = Some(session.cpu());
     report.ceiling = session.ceiling(&stop)?;
-    let times = Times { wait: cli.wait, warm_up: cli.warm_up, measure: cli.seconds };
+    let times = Times {
+        wait: cli.wait,
+        forwarding: cli.wait_for_forwarding.then_some(cli.wait),
+        warm_up: cli.warm_up,
+        measure: cli.seconds,
+    };
     if cli.search {
         let found = session.search(times, report.ceiling, &stop, print)?;
         print(&found);

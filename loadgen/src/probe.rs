@@ -13,7 +13,7 @@ pub struct Probe {
     pub stream: u16,
     /// Which VLAN of the stream, or [`Probe::MALFORMED`].
     pub lane: u16,
-    /// Octets from the start of the probe to the end of the payload.
+    /// Octets from the start of the probe to the end of the payload, with [`Probe::HOLLOW`].
     pub octets: u16,
     /// Its number in the stream, from 0, without a gap.
     pub sequence: u64,
@@ -26,21 +26,29 @@ impl Probe {
     pub const LEN: usize = 28;
     /// The lane of a frame that nobody may forward.
     pub const MALFORMED: u16 = u16::MAX;
+    /// In `octets`: the payload is whatever the buffer held, and only its length is verified.
+    pub const HOLLOW: u16 = 1 << 15;
 
     /// The octets of the probe, with a check over them and the frame's two addresses.
     #[inline]
     pub fn encode(&self, addresses: &[u8; 12]) -> [u8; Self::LEN] {
-        let Self { run, stream, lane, octets, sequence, stamp } = *self;
-        let head = u64::from(run)
-            | u64::from(stream) << 16
-            | u64::from(lane) << 32
-            | u64::from(octets) << 48;
         let mut wire = [0; Self::LEN];
-        wire[..8].copy_from_slice(&head.to_le_bytes());
-        wire[8..16].copy_from_slice(&sequence.to_le_bytes());
-        wire[16..24].copy_from_slice(&stamp.to_le_bytes());
-        wire[24..].copy_from_slice(&check(addresses, head, sequence, stamp).to_le_bytes());
+        wire[..8].copy_from_slice(&self.head().to_le_bytes());
+        wire[16..24].copy_from_slice(&self.stamp.to_le_bytes());
+        self.unnumbered(addresses).number(&mut wire, self.sequence);
         wire
+    }
+
+    /// What it takes to give the encoded probe another number.
+    #[inline]
+    pub fn unnumbered(&self, addresses: &[u8; 12]) -> Unnumbered {
+        Unnumbered::new(addresses, self.head(), self.stamp)
+    }
+
+    #[inline]
+    fn head(&self) -> u64 {
+        let Self { run, stream, lane, octets, .. } = *self;
+        u64::from(run) | u64::from(stream) << 16 | u64::from(lane) << 32 | u64::from(octets) << 48
     }
 
     /// The probe, unless it or the addresses were changed on the way.
@@ -49,7 +57,7 @@ impl Probe {
         let (words, found) = wire.split_first_chunk::<24>()?;
         let (&[head, sequence, stamp], _) = words.as_chunks::<8>().0.split_first_chunk::<3>()?;
         let [head, sequence, stamp] = [head, sequence, stamp].map(u64::from_le_bytes);
-        if found != check(addresses, head, sequence, stamp).to_le_bytes() {
+        if found != Unnumbered::new(addresses, head, stamp).check(sequence).to_le_bytes() {
             return None;
         }
         let [run, stream, lane, octets] = [0, 16, 32, 48].map(|shift| part(head, shift));
@@ -63,20 +71,37 @@ const fn part(word: u64, shift: u32) -> u16 {
     (word >> shift) as u16
 }
 
-/// The upper half of a sum of products with odd factors. They do not depend on each other, so the
+/// A probe's check, but for its number.
+///
+/// The check is the upper half of a sum of products with odd factors. They do not depend on each other, so the
 /// processor computes them side by side; a change of one word always changes the sum.
-#[inline]
-fn check(addresses: &[u8; 12], head: u64, sequence: u64, stamp: u64) -> u32 {
-    let [a, b, c, d, e, f, g, h, i, j, k, l] = *addresses;
-    let front = u64::from_le_bytes([a, b, c, d, e, f, g, h]);
-    let back = u64::from_le_bytes([e, f, g, h, i, j, k, l]);
-    let sum = front
-        .wrapping_mul(0x9e37_79b9_7f4a_7c15)
-        .wrapping_add(back.wrapping_mul(0xc2b2_ae3d_27d4_eb4f))
-        .wrapping_add(head.wrapping_mul(0x1656_67b1_9e37_79f9))
-        .wrapping_add(sequence.wrapping_mul(0xff51_afd7_ed55_8ccd))
-        .wrapping_add(stamp.wrapping_mul(0xc4ce_b9fe_1a85_ec53));
-    (sum >> 32) as u32
+#[derive(Clone, Copy, Debug)]
+pub struct Unnumbered(u64);
+
+impl Unnumbered {
+    #[inline]
+    fn new(addresses: &[u8; 12], head: u64, stamp: u64) -> Self {
+        let front = addresses.first_chunk().map_or(0, |front| u64::from_le_bytes(*front));
+        let back = u64::from(addresses.last_chunk().map_or(0, |back| u32::from_le_bytes(*back)));
+        let sum = front
+            .wrapping_mul(0x9e37_79b9_7f4a_7c15)
+            .wrapping_add(back.wrapping_mul(0xc2b2_ae3d_27d4_eb4f))
+            .wrapping_add(head.wrapping_mul(0x1656_67b1_9e37_79f9))
+            .wrapping_add(stamp.wrapping_mul(0xc4ce_b9fe_1a85_ec53));
+        Self(sum)
+    }
+
+    #[inline]
+    const fn check(self, sequence: u64) -> u32 {
+        (self.0.wrapping_add(sequence.wrapping_mul(0xff51_afd7_ed55_8ccd)) >> 32) as u32
+    }
+
+    /// Writes the number and the check into the probe's octets.
+    #[inline]
+    pub fn number(self, wire: &mut [u8; Probe::LEN], sequence: u64) {
+        wire[8..16].copy_from_slice(&sequence.to_le_bytes());
+        wire[24..].copy_from_slice(&self.check(sequence).to_le_bytes());
+    }
 }
 
 #[cfg(test)]

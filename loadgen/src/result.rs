@@ -59,6 +59,8 @@ pub struct Figures {
     pub seconds: f64,
     /// Frames per second that arrived as they should meanwhile.
     pub rate: f64,
+    /// The median of that rate over whole intervals of 100 ms.
+    pub median_rate: f64,
     /// The same while neither side had to wait for its core: what the device does on a machine of its
     /// own.
     pub steady_rate: f64,
@@ -67,6 +69,8 @@ pub struct Figures {
     /// The share of bursts that the device took only in part. Near 0 without a set rate, the device
     /// waited for the generator.
     pub device_full: f64,
+    /// The share of the time in which the device had more frames than it could take.
+    pub backlog: f64,
     /// Frames that never arrived as they should.
     pub lost: u64,
     /// Frames that were changed on the way; they count as lost too.
@@ -107,11 +111,13 @@ impl Figures {
         });
         // The ceiling is that of one core's caches: frames that come from another core cost the generator more.
         let has_kept_up = streams.iter().any(|stream| stream.rate.is_none())
-            && outcome.device_full < 0.5
+            && outcome.backlog < 0.5
             && total.lost() < total.sent / 10;
         Self {
             seconds: outcome.sent_for.as_secs_f64(),
             rate,
+            median_rate: outcome.median_rate.unwrap_or(rate),
+            backlog: outcome.backlog,
             steady_rate: outcome.steady_rate,
             generator_limited: has_kept_up || outcome.steady_rate >= NEAR * ceiling,
             device_full: outcome.device_full,

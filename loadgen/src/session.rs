@@ -4,19 +4,18 @@
 use std::net::Ipv4Addr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::thread;
 use std::time::Duration;
+use std::{mem, thread};
 
-use pmd_config::bring_up::{BringUpError, Running, bring_up};
 use pmd_config::check::{NotReady, check};
 use pmd_config::instance::{InstanceError, InstanceLock};
-use pmd_config::node::Role;
-use pmd_config::plan::{Plan, PlannedDevice};
 use pmd_config::probe::{Environment, Host, Root};
-use rte_rs::{Eal, LcoreError, LcoreThread, LinkState, pin_to_cpu, ticks_per_second};
+use rte_rs::{Eal, LcoreError, LcoreThread, pin_to_cpu, ticks};
 
+use crate::clock::ticks_per_second;
 use crate::engine::{Engine, Length, Outcome, Progress, Watch};
-use crate::profile::{Profile, Stream, is_own};
+use crate::link::{LinkError, Links, LoopBack};
+use crate::profile::{Profile, Stream};
 use crate::search::{Found, LOADS, Load, Trial};
 use crate::tally::Tally;
 
@@ -29,13 +28,13 @@ const INTRODUCTIONS: f64 = 500_000.0;
 /// A device that learns slowly has to learn the rest while it is measured.
 const INTRODUCTIONS_MAX: Duration = Duration::from_secs(5);
 /// Long enough to be exact, short enough not to be noticed.
-const CALIBRATION: Duration = Duration::from_millis(300);
+const CALIBRATION: Duration = Duration::from_millis(100);
 
 /// Shorter trials say nothing: a turn of the scheduler is as long.
 const TRIAL_MIN: Duration = Duration::from_millis(100);
 
-/// Both ends of the loop-back are here: it takes milliseconds.
-const OWN_LINK: Duration = Duration::from_secs(10);
+/// Frames per second that try whether the device forwards yet, and for how long each time.
+const KNOCKS: (f64, Duration) = (1000.0, Duration::from_millis(20));
 
 /// Why a generator does not run.
 #[derive(Debug, thiserror::Error)]
@@ -48,7 +47,7 @@ pub enum SessionError {
     NotReady(#[from] NotReady),
     /// The devices do not run.
     #[error(transparent)]
-    BringUp(#[from] BringUpError),
+    Open(#[from] LinkError),
     /// The polling thread cannot run where it should.
     #[error(transparent)]
     Core(#[from] LcoreError),
@@ -67,6 +66,12 @@ pub enum SessionError {
         /// How long.
         waited: Duration,
     },
+    /// A device that forwards nothing.
+    #[error(
+        "stream {0}: no frame arrives as it should, there or back: compare the stream with the \
+         device's configuration, or allow more time with --wait"
+    )]
+    NotForwarding(String),
     /// A peer that went.
     #[error(
         "interface {0} has lost its link, so the figures are not valid: check that the device \
@@ -97,6 +102,8 @@ pub enum SessionError {
 pub struct Times {
     /// The most that a link may take to come up.
     pub wait: Duration,
+    /// The most that the device may take after that to forward; `None`: it is not waited for.
+    pub forwarding: Option<Duration>,
     /// Sending that is not measured, after every station was heard.
     pub warm_up: Duration,
     /// Sending that is measured.
@@ -106,40 +113,31 @@ pub struct Times {
 /// Open devices.
 #[derive(Debug)]
 pub struct Session {
-    running: Running,
+    links: Links,
     _lock: InstanceLock,
     engine: Engine,
     cpu: u16,
     streams: Vec<Stream>,
-    loop_back: [usize; 2],
+    ticks_per_second: u64,
 }
 
 impl Session {
-    /// Opens the devices of a profile, memif servers with so many queue pairs. DPDK starts once per
-    /// process, so this works once.
-    pub fn open(profile: Profile, queues: u16) -> Result<Self, SessionError> {
+    /// Opens the interfaces of a profile. DPDK starts once per process, so this works once.
+    pub fn open(profile: Profile) -> Result<Self, SessionError> {
         let lock = InstanceLock::take(&profile.node)?;
         let host = Host::probe(&Root::default(), &Environment::default());
-        let mut plan = check(&profile.node, &host).into_plan()?;
+        let plan = check(&profile.node, &host).into_plan()?;
         let cpu = plan.workers.first().and_then(|worker| u16::try_from(worker.cpu).ok());
         let cpu = cpu.ok_or(SessionError::NoCpu)?;
-        set_queues(&mut plan, queues.max(1));
-        let mut running = bring_up(&plan, &lock)?;
-        // The n-th worker has a queue of those interfaces only that have more than n.
-        let queues = (0_u16..).zip(running.workers.drain(..)).flat_map(|(number, worker)| {
-            let interfaces = plan.interfaces.iter().enumerate();
-            let served = interfaces.filter(move |(_, interface)| interface.queues > number);
-            served.map(|(index, _)| index).zip(worker.queues)
-        });
-        let engine = Engine::new(queues, running.pool.clone(), ticks_per_second(&running.eal));
-        Ok(Self {
-            running,
-            _lock: lock,
-            engine,
-            cpu,
-            streams: profile.streams,
-            loop_back: profile.loop_back,
-        })
+        let (links, ports) = Links::open(plan, &lock)?;
+        let ticks_per_second = ticks_per_second();
+        let engine = Engine::new(ports, ticks_per_second);
+        Ok(Self { links, _lock: lock, engine, cpu, streams: profile.streams, ticks_per_second })
+    }
+
+    /// Makes every interface an LACP partner.
+    pub const fn answer_lacp(&mut self) {
+        self.engine.answer_lacp();
     }
 
     /// The CPU that the generator polls on.
@@ -149,18 +147,19 @@ impl Session {
 
     /// Frames per second that the generator makes and judges when they come straight back.
     pub fn ceiling(&mut self, stop: &AtomicBool) -> Result<f64, SessionError> {
-        let [from, to] = self.loop_back;
-        self.wait_for_links([from, to], OWN_LINK, stop)?;
-        let back = |stream: &Stream| Stream {
-            from,
-            to,
+        let back = |(port, stream): (usize, &Stream)| Stream {
+            from: port,
+            to: port,
             arrives: stream.sends.reversed(),
             rate: None,
             ..stream.clone()
         };
-        let streams: Vec<Stream> = self.streams.iter().map(back).collect();
-        let outcome = self.run(&streams, Length::For(CALIBRATION), stop, |_| ())?;
-        Ok(outcome.steady_rate)
+        let streams: Vec<Stream> = self.streams.iter().enumerate().map(back).collect();
+        let ports = streams.iter().map(|_| Box::new(LoopBack::default()) as _).collect();
+        let real = mem::replace(&mut self.engine, Engine::new(ports, self.ticks_per_second));
+        let outcome = self.run(&streams, Length::Roughly(CALIBRATION), stop, |_| ());
+        self.engine = real;
+        outcome.map(|outcome| outcome.steady_rate.max(outcome.received_per_second()))
     }
 
     /// Waits for the links, lets every station be heard, warms up and measures. `watch` is told once
@@ -178,9 +177,8 @@ impl Session {
 
     /// Whether the links of all streams are still there.
     pub fn check_links(&self) -> Result<(), SessionError> {
-        let mut interfaces = self.ends().filter_map(|end| self.running.interfaces.get(end));
-        let down = interfaces.find(|interface| interface.device.link() != LinkState::Up);
-        down.map_or(Ok(()), |interface| Err(SessionError::LinkLost(interface.name.to_string())))
+        let down = self.ends().find(|end| !self.links.is_up(*end));
+        down.map_or(Ok(()), |end| Err(SessionError::LinkLost(self.links.name(end))))
     }
 
     fn ends(&self) -> impl Iterator<Item = usize> {
@@ -189,7 +187,7 @@ impl Session {
 
     /// Waits for the links, lets every station be heard and warms up.
     fn prepare(&mut self, times: Times, stop: &AtomicBool) -> Result<(), SessionError> {
-        self.wait_for_links(self.ends(), times.wait, stop)?;
+        self.wait_for_links(times.wait, stop)?;
         self.resolve(times.wait)?;
         // Both ends speak, or what a stream sends would be for strangers.
         let heard = self.streams.iter().flat_map(|stream| {
@@ -197,10 +195,13 @@ impl Session {
             [introduction.reversed(), introduction]
         });
         let heard: Vec<Stream> = heard.collect();
+        if let Some(wait) = times.forwarding {
+            self.wait_for_forwarding(&heard, wait, stop)?;
+        }
         self.run(&heard, Length::Once(INTRODUCTIONS_MAX), stop, |_| ())?;
         let streams = self.streams.clone();
         if !times.warm_up.is_zero() {
-            self.run(&streams, Length::For(times.warm_up), stop, |_| ())?;
+            self.run(&streams, Length::Roughly(times.warm_up), stop, |_| ())?;
         }
         Ok(())
     }
@@ -269,7 +270,7 @@ impl Session {
         if tunnels.is_empty() {
             return Ok(());
         }
-        let (eal, cpu, engine) = (&self.running.eal, self.cpu, &mut self.engine);
+        let (eal, cpu, engine) = (self.links.eal(), self.cpu, &mut self.engine);
         let heard = thread::scope(|scope| {
             let ask = scope.spawn(|| -> Result<_, SessionError> {
                 let _lcore = on_core(eal, cpu)?;
@@ -278,9 +279,8 @@ impl Session {
             ask.join().unwrap_or(Err(SessionError::Ended))
         });
         for ((port, tunnel), peer) in tunnels.iter().zip(heard?) {
-            let interface = self.running.interfaces.get(*port);
             let peer = peer.ok_or_else(|| SessionError::Neighbor {
-                interface: interface.map(|one| one.name.to_string()).unwrap_or_default(),
+                interface: self.links.name(*port),
                 address: tunnel.theirs,
             })?;
             for stream in &mut self.streams {
@@ -291,21 +291,36 @@ impl Session {
         Ok(())
     }
 
-    fn wait_for_links(
-        &self,
-        ends: impl IntoIterator<Item = usize>,
-        wait: Duration,
-        stop: &AtomicBool,
-    ) -> Result<(), SessionError> {
+    fn wait_for_links(&self, wait: Duration, stop: &AtomicBool) -> Result<(), SessionError> {
         let mut looks = wait.as_millis() / LOOK.as_millis();
-        for end in ends {
-            let Some(interface) = self.running.interfaces.get(end) else { continue };
-            while interface.device.link() != LinkState::Up && !stop.load(Ordering::Relaxed) {
+        for end in self.ends() {
+            while !self.links.is_up(end) && !stop.load(Ordering::Relaxed) {
                 looks = looks.checked_sub(1).ok_or_else(|| SessionError::Link {
-                    interface: interface.name.to_string(),
+                    interface: self.links.name(end),
                     waited: wait,
                 })?;
                 thread::sleep(LOOK);
+            }
+        }
+        Ok(())
+    }
+
+    /// Sends a few frames of each stream until some of each arrive.
+    fn wait_for_forwarding(
+        &mut self,
+        streams: &[Stream],
+        wait: Duration,
+        stop: &AtomicBool,
+    ) -> Result<(), SessionError> {
+        let (rate, length) = KNOCKS;
+        let knocks: Vec<Stream> = streams.iter().map(|stream| stream.introduction(rate)).collect();
+        let begin = ticks();
+        while !stop.load(Ordering::Relaxed) {
+            let outcome = self.run(&knocks, Length::Roughly(length), stop, |_| ())?;
+            let mut all = knocks.iter().zip(outcome.streams);
+            let Some((silent, _)) = all.find(|(_, (tally, _))| tally.received == 0) else { break };
+            if Duration::from_millis((ticks() - begin) / (self.ticks_per_second / 1000)) >= wait {
+                return Err(SessionError::NotForwarding(silent.name.clone()));
             }
         }
         Ok(())
@@ -319,7 +334,7 @@ impl Session {
         stop: &AtomicBool,
         mut watch: impl FnMut(&Progress),
     ) -> Result<Outcome, SessionError> {
-        let (eal, cpu, engine) = (&self.running.eal, self.cpu, &mut self.engine);
+        let (eal, cpu, engine) = (self.links.eal(), self.cpu, &mut self.engine);
         let (progress, mut seen) = rtrb::RingBuffer::new(4);
         let (running, ended) = mpsc::channel::<()>();
         thread::scope(|scope| {
@@ -339,19 +354,8 @@ impl Session {
     }
 }
 
-/// Gives each memif server as many queue pairs as its peer brings, all polled by one core. They have to
-/// match: with fewer the peer is refused, and a queue too many reads another one's ring (DPDK 22.11).
-fn set_queues(plan: &mut Plan, queues: u16) {
-    let Some(worker) = plan.workers.first().copied() else { return };
-    plan.workers = vec![worker; usize::from(queues)];
-    for interface in &mut plan.interfaces {
-        let is_server = matches!(interface.device, PlannedDevice::Memif { role: Role::Server, .. });
-        interface.queues = if is_server && !is_own(&interface.name) { queues } else { 1 };
-    }
-}
-
-/// Moves the calling thread to its core, with a cache in the buffer pool.
-fn on_core(eal: &Eal, cpu: u16) -> Result<LcoreThread, LcoreError> {
+/// Moves the calling thread to its core, with a cache in the buffer pool if there is one.
+fn on_core(eal: Option<&Eal>, cpu: u16) -> Result<Option<LcoreThread>, LcoreError> {
     pin_to_cpu(cpu)?;
-    LcoreThread::register(eal)
+    eal.map(LcoreThread::register).transpose()
 }

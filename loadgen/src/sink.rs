@@ -4,11 +4,12 @@ use bridge_model::types::Tpid;
 use wire::reserved::PROBE;
 
 use crate::flow::Tagging;
+use crate::lacp::{self, LacpFrame};
 use crate::latency::Latency;
 use crate::probe::{ETHER_TYPE, Probe};
 use crate::profile::Stream;
 use crate::tally::Tally;
-use crate::template::{Template, payload};
+use crate::template::{Shape, Template, payload};
 use crate::tunnel::{ArpFrame, Tunnel};
 use crate::window::{Arrival, Window};
 
@@ -30,12 +31,16 @@ pub struct Sink {
     expected: Vec<Expected>,
     /// By interface: frames there come in tunnels.
     tunnels: Vec<Option<Tunnel>>,
+    /// The stream of the frame just received, unless it has a rate.
+    last_received: Option<u16>,
     /// One for each stream.
     pub tallies: Vec<Tally>,
     /// Frames of ours that were changed on the way: whose they were cannot be trusted.
     pub corrupt: u64,
     /// Frames that nobody here sent.
     pub foreign: u64,
+    /// What a LAG partner would answer to the last LACPDU among those.
+    pub lacp_answer: Option<LacpFrame>,
 }
 
 /// Why a frame is not counted for a stream.
@@ -79,16 +84,53 @@ impl Sink {
             run,
             expected: expected.collect::<Result<_, _>>()?,
             tunnels,
+            last_received: None,
             tallies: vec![Tally::default(); streams.len()],
             corrupt: 0,
             foreign: 0,
+            lacp_answer: None,
         })
     }
 
-    /// Counts a frame that interface number `port` received at `now`. If it is a question for the MAC of a
-    /// tunnel's end, it is not counted and the answer comes back.
+    /// Counts frames that interface number `port` received at `now`. A question for the MAC of a
+    /// tunnel's end is not counted, and the answer comes back.
+    #[inline(never)]
+    pub fn judge(&mut self, port: usize, mut frames: &[&[u8]], now: u64) -> Option<ArpFrame> {
+        let mut answer = None;
+        while let Some(frame) = frames.split_off_first() {
+            answer = self.judge_one(port, frame, now).or(answer);
+            if let Some(stream) = self.last_received.take() {
+                frames = &frames[self.follow(stream, frames)..];
+            }
+        }
+        answer
+    }
+
+    /// Counts as many frames as are intact and the very next of a stream, which is the usual case.
+    fn follow(&mut self, stream: u16, frames: &[&[u8]]) -> usize {
+        let expected = &mut self.expected[usize::from(stream)];
+        let row = Row {
+            run: self.run,
+            stream,
+            sequence: expected.window.next(),
+            first: expected.arrives.number(0).unwrap_or_default(),
+        };
+        let count = match (Shape::of(expected.arrives), expected.arrives.tunnel()) {
+            (Shape::Untagged, _) => row.count(frames, |frame| untagged(frame, None)),
+            (Shape::Tagged, _) => row.count(frames, tagged),
+            (Shape::Vxlan, Some(tunnel)) => row.count(frames, |frame| {
+                let (vni, inner) = tunnel.open_plain_vxlan(frame)?;
+                untagged(inner, Some(vni))
+            }),
+            _ => 0,
+        };
+        expected.window.extend(count as u64);
+        self.tallies[usize::from(stream)].received += count as u64;
+        count
+    }
+
     #[inline]
-    pub fn judge(&mut self, port: usize, frame: &[u8], now: u64) -> Option<ArpFrame> {
+    fn judge_one(&mut self, port: usize, frame: &[u8], now: u64) -> Option<ArpFrame> {
         let seen = match self.tunnels.get(port) {
             Some(Some(tunnel)) => unwrap(tunnel, frame, self.run),
             _ => read(frame, self.run),
@@ -103,6 +145,7 @@ impl Sink {
                 if let Some((_, answer)) = tunnel.and_then(|tunnel| tunnel.hear(frame)) {
                     return answer;
                 }
+                self.lacp_answer = lacp::answer(frame, port).or(self.lacp_answer);
                 self.foreign += 1;
             }
             Err(Odd::Stale) => {}
@@ -145,6 +188,8 @@ impl Sink {
             }
             if expected.is_paced {
                 expected.latency.record(stamp, now);
+            } else {
+                self.last_received = Some(stream);
             }
         }
     }
@@ -158,6 +203,78 @@ impl Sink {
     pub fn latencies(&self) -> impl Iterator<Item = &Latency> {
         self.expected.iter().map(|expected| &expected.latency)
     }
+}
+
+/// Frames that follow each other in a stream.
+#[derive(Clone, Copy)]
+struct Row {
+    run: u16,
+    stream: u16,
+    /// That of the first frame.
+    sequence: u64,
+    /// The VID or VNI of lane 0.
+    first: u32,
+}
+
+/// A frame's addresses, its VID or VNI, and all from the probe on.
+type Parts<'f> = (&'f [u8; 12], Option<u32>, &'f [u8]);
+
+impl Row {
+    /// How many of the frames, from the first on, belong to it.
+    #[inline(never)]
+    fn count(self, frames: &[&[u8]], split: impl Fn(&[u8]) -> Option<Parts<'_>>) -> usize {
+        let belongs = |frame, sequence| {
+            let (addresses, number, rest) = split(frame)?;
+            let (wire, rest) = rest.split_first_chunk()?;
+            let probe = Probe::decode(addresses, wire)?;
+            let is_next = (probe.run, probe.stream) == (self.run, self.stream)
+                && probe.sequence == sequence
+                && probe.lane != Probe::MALFORMED
+                && number.is_none_or(|number| number == self.first + u32::from(probe.lane));
+            (is_next && is_payload(rest, probe.octets)).then_some(())
+        };
+        let mut numbered = frames.iter().zip(self.sequence..);
+        let other = numbered.position(|(frame, sequence)| belongs(frame, sequence).is_none());
+        other.unwrap_or(frames.len())
+    }
+}
+
+#[inline(always)]
+fn untagged(frame: &[u8], vni: Option<u32>) -> Option<Parts<'_>> {
+    let (addresses, rest) = frame.split_first_chunk()?;
+    Some((addresses, vni, behind(ETHER_TYPE, rest)?))
+}
+
+#[inline(always)]
+fn tagged(frame: &[u8]) -> Option<Parts<'_>> {
+    let (addresses, rest) = frame.split_first_chunk()?;
+    let (tci, rest) = ether_type(behind(Tpid::CTag.ether_type(), rest)?).ok()?;
+    Some((addresses, Some(u32::from(tci & 0x0fff)), behind(ETHER_TYPE, rest)?))
+}
+
+#[inline(always)]
+fn behind(expected: u16, octets: &[u8]) -> Option<&[u8]> {
+    let (found, rest) = ether_type(octets).ok()?;
+    (found == expected).then_some(rest)
+}
+
+/// Whether this is what follows a probe with these `octets`.
+#[inline(always)]
+fn is_payload(found: &[u8], octets: u16) -> bool {
+    /// That of the shortest frame, which is compared without a call.
+    const SHORTEST: usize = Template::OCTETS_MIN - wire::ethernet::HEADER_LEN - Probe::LEN;
+    const { assert!(SHORTEST == size_of::<u128>() + size_of::<u16>()) };
+    if usize::from(octets) == Probe::LEN + SHORTEST {
+        let ends = |bytes: &[u8]| {
+            Some((
+                u128::from_ne_bytes(*bytes.first_chunk()?),
+                u16::from_ne_bytes(*bytes.last_chunk()?),
+            ))
+        };
+        return found.len() == SHORTEST && ends(found) == payload(SHORTEST).and_then(ends);
+    }
+    usize::from(octets & !Probe::HOLLOW) == Probe::LEN + found.len()
+        && (octets & Probe::HOLLOW != 0 || Some(found) == payload(found.len()))
 }
 
 /// Takes a frame out of its tunnel and reads it. One that has a tag in there is in no VLAN that it should be in.
@@ -188,10 +305,10 @@ fn read(frame: &[u8], run: u16) -> Result<Seen, Odd> {
     if probe.run != run {
         return Err(Odd::Stale);
     }
-    let octets = usize::from(probe.octets).checked_sub(Probe::LEN).ok_or(Odd::Corrupt)?;
     // Behind the payload there can be padding, and only in the shortest of frames.
-    let is_padded = rest.len() > octets;
-    if rest.get(..octets) != payload(octets) || (is_padded && frame.len() > Template::OCTETS_MIN) {
+    let len = usize::from(probe.octets).wrapping_sub(Probe::LEN);
+    let unpadded = rest.get(..len).filter(|_| frame.len() <= Template::OCTETS_MIN);
+    if !is_payload(unpadded.unwrap_or(rest), probe.octets) {
         return Err(Odd::Corrupt);
     }
     Ok(Seen { probe, number, is_group: addresses[0] & 1 != 0 })

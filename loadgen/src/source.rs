@@ -1,14 +1,16 @@
 //! Makes the frames of one stream.
 
-use arrayvec::ArrayVec;
-use rte_rs::{BURST, Mbuf, Mempool};
+use std::mem;
+
+use rte_rs::direct::BATCH;
 
 use crate::flow::{Flow, Flows, Tagging};
 use crate::pace::Pacer;
+use crate::prepared::{FLOWS_MAX, Prepared};
 use crate::probe::Probe;
 use crate::profile::Stream;
 use crate::tally::Tally;
-use crate::template::{Patch, Template};
+use crate::template::{Patch, Shape, Template};
 
 /// The I/G bit of the first octet: a group address, which no frame may come from.
 const GROUP: u64 = 1 << 40;
@@ -56,6 +58,12 @@ pub struct Source {
     flows: Flows,
     broadcast: Share,
     malformed: Share,
+    payloads: Share,
+    /// No rate, broadcasts or malformed frames.
+    is_plain: bool,
+    /// Of a plain stream with few flows and one short length.
+    prepared: Option<Prepared>,
+    room: u16,
     pacer: Pacer,
     /// Frames still to be made.
     left: u64,
@@ -67,20 +75,35 @@ impl Source {
     /// The source of stream number `index`; it makes at most `frames`.
     pub fn new(stream: &Stream, index: u16, run: u16, frames: u64, ticks_per_second: u64) -> Self {
         let template = |octets: &u16| Template::new(usize::from(*octets), stream.sends);
-        Self {
+        let templates: Vec<Template> = stream.octets.iter().map(template).collect();
+        let source = Self {
+            prepared: None,
             stream: index,
             run,
             sends: stream.sends,
-            templates: stream.octets.iter().map(template).collect(),
+            room: templates.iter().map(Template::room).max().unwrap_or_default(),
+            templates,
             next_template: 0,
             flows: stream.flows(),
             broadcast: Share::new(stream.broadcast),
             malformed: Share::new(stream.malformed),
+            payloads: Share::new(stream.payloads),
+            is_plain: stream.rate.is_none() && stream.broadcast == 0.0 && stream.malformed == 0.0,
             pacer: Pacer::new(stream.rate, ticks_per_second),
             left: frames,
             sequence: 0,
             malformed_made: 0,
+        };
+        Self { prepared: source.prepare(), ..source }
+    }
+
+    fn prepare(&self) -> Option<Prepared> {
+        let ([template], shape) = (&self.templates[..], Shape::of(self.sends)) else { return None };
+        if !self.is_plain || self.flows.count() > FLOWS_MAX {
+            return None;
         }
+        let frame = |flow| template.octets_of(&self.patch(self.flows.get(flow), 0));
+        Prepared::new((0..self.flows.count()).map(frame), shape.start(), shape.probe())
     }
 
     /// What was made of the frames that were due before `end`.
@@ -98,48 +121,81 @@ impl Source {
         self.left == 0
     }
 
-    /// Adds the frames that are due at `now`. None if the pool has run dry: they stay due.
+    /// How many frames are due at `now`, up to a batch.
     #[inline]
-    pub fn fill(&mut self, burst: &mut ArrayVec<Mbuf, BURST>, pool: &Mempool, now: u64) {
-        let room = burst.remaining_capacity();
-        let room = usize::try_from(self.left).map_or(room, |left| left.min(room));
-        let due = self.pacer.due(now, room);
-        if due == 0 || !pool.allocate_bulk(burst, due) {
+    pub fn due(&self, now: u64) -> usize {
+        self.pacer.due(now, usize::try_from(self.left).map_or(BATCH, |left| left.min(BATCH)))
+    }
+
+    /// How long its buffers have to be.
+    pub const fn room(&self) -> u16 {
+        self.room
+    }
+
+    /// Writes a frame that is due into each buffer, and shortens the buffer to it.
+    #[inline(never)]
+    pub fn fill(&mut self, buffers: &mut [&mut [u8]], now: u64) {
+        self.left -= buffers.len() as u64;
+        if let Some(prepared) = &self.prepared {
+            prepared.fill(buffers, &mut self.flows, self.sequence);
+            self.sequence += buffers.len() as u64;
             return;
         }
-        self.left -= due as u64;
-        for mbuf in burst {
-            let patch = self.next(now);
-            let template = &self.templates[self.next_template];
-            self.next_template += 1;
-            if self.next_template == self.templates.len() {
+        match (self.is_plain, Shape::of(self.sends)) {
+            (true, Shape::Untagged) => self.fill_with(Shape::Untagged, buffers, now, Self::plain),
+            (true, Shape::Tagged) => self.fill_with(Shape::Tagged, buffers, now, Self::plain),
+            (true, Shape::Vxlan) => self.fill_with(Shape::Vxlan, buffers, now, Self::plain),
+            (_, shape) => self.fill_with(shape, buffers, now, Self::next),
+        }
+    }
+
+    #[inline(always)]
+    fn fill_with(
+        &mut self,
+        shape: Shape,
+        buffers: &mut [&mut [u8]],
+        now: u64,
+        next: impl Fn(&mut Self, u64) -> Patch,
+    ) {
+        for buffer in buffers {
+            let patch = next(self, now);
+            if self.next_template >= self.templates.len() {
                 self.next_template = 0;
             }
-            // Buffers are made for the longest template.
-            let _ = template.write(mbuf, &patch);
+            let Some(template) = self.templates.get(self.next_template) else { return };
+            self.next_template += 1;
+            let frame = template.write(shape, mem::take(buffer), &patch, || self.payloads.hit());
+            *buffer = frame.unwrap_or_default();
         }
+    }
+
+    #[inline(always)]
+    fn plain(&mut self, stamp: u64) -> Patch {
+        let flow = self.flows.take(self.sequence);
+        let patch = self.patch(flow, stamp);
+        self.sequence += 1;
+        patch
+    }
+
+    #[inline(always)]
+    const fn patch(&self, Flow { source, destination, lane }: Flow, stamp: u64) -> Patch {
+        let Self { run, stream, sequence, .. } = *self;
+        let probe = Probe { run, stream, lane, octets: 0, sequence, stamp };
+        Patch { destination, source, number: self.sends.number(lane), probe }
     }
 
     #[inline]
     fn next(&mut self, now: u64) -> Patch {
-        let flow = self.flows.take(self.sequence);
-        let probe = Probe {
-            run: self.run,
-            stream: self.stream,
-            lane: flow.lane,
-            octets: 0,
-            sequence: self.sequence,
-            stamp: self.pacer.take(now),
-        };
-        let Flow { source, destination, lane } = flow;
-        let patch = Patch { destination, source, number: self.sends.number(lane), probe };
+        let stamp = self.pacer.take(now);
+        let patch = self.plain(stamp);
         if self.malformed.hit() {
+            // It takes no number.
+            self.sequence -= 1;
             self.malformed_made += 1;
             let is_tagged = matches!(self.sends, Tagging::Tagged { .. });
             return spoil(patch, is_tagged && self.malformed_made.is_multiple_of(2));
         }
-        self.sequence += 1;
-        let destination = if self.broadcast.hit() { BROADCAST } else { destination };
+        let destination = if self.broadcast.hit() { BROADCAST } else { patch.destination };
         Patch { destination, ..patch }
     }
 }
@@ -151,5 +207,37 @@ fn spoil(patch: Patch, by_vid: bool) -> Patch {
         Patch { number: Some(RESERVED_VID), probe, ..patch }
     } else {
         Patch { source: patch.source | GROUP, probe, ..patch }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::path::Path;
+
+    use super::*;
+    use crate::profile::Profile;
+
+    #[test]
+    fn prepared_frames_are_those_that_would_be_made_one_by_one() {
+        let tunnel =
+            "vlan = '5-9'\n[tunnels.a]\nkind = 'vxlan'\nlocal = '192.0.2.1'\nremote = '192.0.2.2'";
+        for keys in ["octets = 60", "vlan = '5-9'\norder = 'random'", "octets = 128", tunnel] {
+            let text = format!(
+                "interfaces.a.kind = 'ring'\n[streams.s]\nfrom = 'a'\nto = 'a'\nstations = 9\n{keys}"
+            );
+            let profile = Profile::parse(&text, Path::new("/run/generator"), "auto").unwrap();
+            let [mut quick, mut slow] =
+                [(); 2].map(|()| Source::new(&profile.streams[0], 3, 7, 99, 1));
+            assert!(slow.prepared.take().is_some());
+            let batch = |source: &mut Source| {
+                let mut memory = [[0xee; 128]; 7];
+                let mut buffers = memory.each_mut().map(|buffer| &mut buffer[..]);
+                source.fill(&mut buffers, 0);
+                buffers.map(|frame| frame.to_vec())
+            };
+            for _ in 0..3 {
+                assert_eq!(batch(&mut quick), batch(&mut slow), "{keys}");
+            }
+        }
     }
 }

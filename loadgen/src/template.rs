@@ -1,11 +1,11 @@
 //! Frames made in advance: a copy, and the few octets that change are written over it.
 
 use bridge_model::types::{MacAddr, Tpid, VlanTag};
-use rte_rs::Mbuf;
 use wire::ethernet;
 
 use crate::flow::Tagging;
 use crate::probe::{ETHER_TYPE, Probe};
+use crate::tunnel::Kind;
 
 /// What payloads are cut from. No two shifts of it look alike within a frame.
 static PATTERN: [u8; PATTERN_LEN] = {
@@ -27,28 +27,62 @@ pub fn payload(octets: usize) -> Option<&'static [u8]> {
     PATTERN.get(..octets)
 }
 
+/// Frames up to this length are written as one block of it: a cache line.
+pub const BLOCK: usize = 64;
+
 /// A frame of one length.
 #[derive(Clone, Debug)]
 pub struct Template {
-    frame: Vec<u8>,
-    /// Where the frame itself starts, behind the headers of a tunnel.
-    start: usize,
-    /// Where the probe starts, from there.
-    probe: usize,
-    number: Number,
+    /// The first two blocks, which hold all headers and the probe.
+    head: [u8; 2 * BLOCK],
+    rest: Vec<u8>,
+    len: u16,
+    shape: Shape,
 }
 
-/// Where the VID or VNI goes.
-#[derive(Clone, Copy, Debug)]
-enum Number {
-    Nowhere,
-    /// Into the tag.
-    Tag,
-    /// Into the tunnel header; the port that tells flows apart is there if UDP has one.
-    Tunnel {
-        vni: usize,
-        port: Option<usize>,
-    },
+/// What is in front of the probe. Loops are compiled for each, so that all places are constants.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Shape {
+    /// Two addresses and a type.
+    Untagged,
+    /// And a tag.
+    Tagged,
+    /// An untagged frame in VXLAN.
+    Vxlan,
+    /// An untagged frame in GRE.
+    Gre,
+}
+
+impl Shape {
+    /// That of frames with this tagging.
+    pub const fn of(tagging: Tagging) -> Self {
+        match tagging {
+            Tagging::Untagged => Self::Untagged,
+            Tagging::Tagged { .. } => Self::Tagged,
+            Tagging::Tunnelled { by, .. } => match by.kind {
+                Kind::Vxlan => Self::Vxlan,
+                Kind::Gre => Self::Gre,
+            },
+        }
+    }
+
+    /// Where the frame itself starts.
+    #[inline]
+    pub const fn start(self) -> usize {
+        match self {
+            Self::Untagged | Self::Tagged => 0,
+            Self::Vxlan => Kind::Vxlan.headers_len(),
+            Self::Gre => Kind::Gre.headers_len(),
+        }
+    }
+
+    /// Where the probe starts.
+    #[inline]
+    pub const fn probe(self) -> usize {
+        self.start()
+            + ethernet::HEADER_LEN
+            + if matches!(self, Self::Tagged) { ethernet::TAG_LEN } else { 0 }
+    }
 }
 
 /// What changes from frame to frame.
@@ -67,6 +101,8 @@ pub struct Patch {
 impl Template {
     /// The shortest frame, without frame check sequence, that Ethernet carries.
     pub const OCTETS_MIN: usize = ethernet::MIN_FRAME_LEN;
+    /// No template needs a longer buffer.
+    pub const ROOM_MAX: usize = 2 * BLOCK + PATTERN_LEN;
 
     /// A frame of so many octets, tag included, without frame check sequence and tunnel headers.
     pub fn new(octets: usize, tagging: Tagging) -> Self {
@@ -78,64 +114,79 @@ impl Template {
         let mut rest = vec![0; Probe::LEN];
         rest.extend(payload(octets.saturating_sub(probe + Probe::LEN)).unwrap_or(&PATTERN));
         let mut frame = ethernet::build(MacAddr::ZERO, MacAddr::ZERO, tags, ETHER_TYPE, &rest);
-        let (mut start, mut number) =
-            (0, if tags.is_empty() { Number::Nowhere } else { Number::Tag });
         // A frame is never too long for a tunnel: both have the same limit.
         if let Some(headers) = tagging.tunnel().and_then(|tunnel| tunnel.headers(frame.len())) {
-            start = headers.octets.len();
-            number = Number::Tunnel { vni: headers.vni, port: headers.port };
-            frame.splice(..0, headers.octets);
+            frame.splice(..0, headers);
         }
-        Self { frame, start, probe, number }
+        let len = u16::try_from(frame.len()).unwrap_or(u16::MAX);
+        let mut bytes = frame.into_iter();
+        let head = std::array::from_fn(|_| bytes.next().unwrap_or_default());
+        Self { head, rest: bytes.collect(), len, shape: Shape::of(tagging) }
     }
 
-    /// Writes the frame into an empty buffer; false if it does not fit.
-    #[inline]
-    #[must_use = "false when the frame is longer than the buffer"]
-    pub fn write(&self, mbuf: &mut Mbuf, patch: &Patch) -> bool {
-        mbuf.append(&self.frame) && self.patch(mbuf.bytes_mut(), patch)
+    /// How long a buffer has to be.
+    #[expect(clippy::cast_possible_truncation, reason = "a small constant")]
+    pub const fn room(&self) -> u16 {
+        if self.rest.is_empty() { self.len.next_multiple_of(BLOCK as u16) } else { self.len }
     }
 
-    /// The frame as octets.
-    #[cfg(test)]
-    pub(crate) fn octets_of(&self, patch: &Patch) -> Vec<u8> {
-        let mut frame = self.frame.clone();
-        assert!(self.patch(&mut frame, patch));
-        frame
-    }
-
-    #[inline]
+    /// Writes the frame into a buffer, and returns that part of it; `None` without [`Self::room`].
+    /// `shape` is the template's own. A frame of more than two blocks asks `has_payload`.
+    #[inline(always)]
     #[expect(
         clippy::cast_possible_truncation,
         reason = "a frame is shorter than 64 KiB, and a VID than 16 bits"
     )]
-    fn patch(&self, frame: &mut [u8], patch: &Patch) -> bool {
-        let both = u128::from(patch.destination) << 48 | u128::from(patch.source);
-        let [_, _, _, _, addresses @ ..] = both.to_be_bytes();
-        let octets = (self.frame.len() - self.start - self.probe) as u16;
-        let probe = Probe { octets, ..patch.probe }.encode(&addresses);
+    pub fn write<'b>(
+        &self,
+        shape: Shape,
+        buffer: &'b mut [u8],
+        patch: &Patch,
+        has_payload: impl FnOnce() -> bool,
+    ) -> Option<&'b mut [u8]> {
+        let (start, len) = (shape.start(), usize::from(self.len));
+        let mut octets = self.len - shape.probe() as u16;
+        put(buffer, 0, &self.head[..BLOCK])?;
+        if start > 0 || len > BLOCK {
+            put(buffer, BLOCK, &self.head[BLOCK..])?;
+            if len > 2 * BLOCK {
+                if has_payload() {
+                    put(buffer, 2 * BLOCK, &self.rest)?;
+                } else {
+                    octets |= Probe::HOLLOW;
+                }
+            }
+        }
         let number = patch.number.unwrap_or_default();
-        if let Number::Tunnel { vni, port } = self.number {
-            let [_, number @ ..] = number.to_be_bytes();
-            if let Some(place) = frame.get_mut(vni..vni + 3) {
-                place.copy_from_slice(&number);
-            }
-            if let Some(place) = port.and_then(|port| frame.get_mut(port..port + 2)) {
-                // RFC 7348, section 5: from 49152 on, by the inner flow.
+        match shape {
+            Shape::Untagged => {}
+            Shape::Tagged => put(buffer, ethernet::HEADER_LEN, &(number as u16).to_be_bytes())?,
+            Shape::Vxlan => {
+                // RFC 7348, section 5: the source port is from 49152 on, by the inner flow.
                 let flow = 0xc000 | (patch.source ^ patch.destination) as u16;
-                place.copy_from_slice(&flow.to_be_bytes());
+                put(buffer, start - 16, &flow.to_be_bytes())?;
+                put(buffer, start - 4, &(number << 8).to_be_bytes())?;
             }
+            Shape::Gre => put(buffer, start - 4, &number.to_be_bytes())?,
         }
-        let Some(frame) = frame.get_mut(self.start..) else { return false };
-        let Some((head, _)) = frame.split_first_chunk_mut::<12>() else { return false };
-        *head = addresses;
-        if let (Number::Tag, Some(place)) = (self.number, frame.get_mut(14..16)) {
-            place.copy_from_slice(&(number as u16).to_be_bytes());
-        }
-        let Some(place) = frame.get_mut(self.probe..self.probe + Probe::LEN) else { return false };
-        place.copy_from_slice(&probe);
-        true
+        let mut addresses = [0; 12];
+        put(&mut addresses, 0, &(patch.destination << 16 | patch.source >> 32).to_be_bytes())?;
+        put(&mut addresses, 8, &(patch.source as u32).to_be_bytes())?;
+        put(buffer, start, &addresses)?;
+        put(buffer, shape.probe(), &Probe { octets, ..patch.probe }.encode(&addresses))?;
+        buffer.get_mut(..len)
     }
+
+    /// The frame as octets.
+    pub(crate) fn octets_of(&self, patch: &Patch) -> Vec<u8> {
+        let mut buffer = vec![0; self.room().into()];
+        self.write(self.shape, &mut buffer, patch, || true).unwrap_or_default().to_vec()
+    }
+}
+
+#[inline(always)]
+fn put(buffer: &mut [u8], at: usize, bytes: &[u8]) -> Option<()> {
+    buffer.get_mut(at..at + bytes.len()).map(|place| place.copy_from_slice(bytes))
 }
 
 #[cfg(test)]

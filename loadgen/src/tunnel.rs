@@ -1,7 +1,7 @@
 //! The generator as the far end of tunnels: VXLAN (RFC 7348) or GRE with a key (RFC 2890), over IPv4.
 //!
-//! It speaks ARP as a host on the link does. etherparse decodes the outer headers of what arrives, so a fault in
-//! the gateway's own parsers cannot hide on both sides. It knows neither VXLAN nor GRE; [`wire::tunnel`] reads those.
+//! It speaks ARP as a host on the link does. Outer headers are decoded here or by etherparse, so a fault in
+//! the gateway's own parsers cannot hide on both sides. [`wire::tunnel`] reads GRE, and unusual VXLAN.
 
 use std::net::Ipv4Addr;
 
@@ -16,6 +16,7 @@ use wire::{ethernet, tunnel};
 
 /// The port of VXLAN.
 const VXLAN_PORT: u16 = 4789;
+const DONT_FRAGMENT: u16 = 0x4000;
 
 /// How frames are wrapped.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -24,6 +25,16 @@ pub enum Kind {
     Vxlan,
     /// With the VNI as key.
     Gre,
+}
+
+impl Kind {
+    /// Octets in front of the frame. The last four hold the VNI.
+    pub const fn headers_len(self) -> usize {
+        match self {
+            Self::Vxlan => 50,
+            Self::Gre => 42,
+        }
+    }
 }
 
 /// A tunnel between this generator and what it measures.
@@ -41,20 +52,9 @@ pub struct Tunnel {
     pub peer: MacAddr,
 }
 
-/// Headers to put in front of a frame, and where they differ from frame to frame.
-#[derive(Clone, Debug)]
-pub struct Headers {
-    /// All of them.
-    pub octets: Vec<u8>,
-    /// Where the three octets of the VNI are.
-    pub vni: usize,
-    /// Where the port is that tells flows apart, if there is one.
-    pub port: Option<usize>,
-}
-
 impl Tunnel {
     /// The headers of a frame of so many octets. `None` if it is too long for IP.
-    pub fn headers(&self, octets: usize) -> Option<Headers> {
+    pub fn headers(&self, octets: usize) -> Option<Vec<u8>> {
         let none = vec![0; octets];
         let ends = (self.ours.into(), self.theirs.into());
         let vni = Vni::new(1).ok()?;
@@ -72,12 +72,30 @@ impl Tunnel {
         let packet = header.packet(&payload)?;
         let mut frame = ethernet::build(self.peer, self.mac, &[], header.ether_type(), &packet);
         frame.truncate(frame.len() - octets);
-        let (vni, port) = match self.kind {
-            // The VNI's octet in front of the reserved one; the port in front of the UDP header.
-            Kind::Vxlan => (frame.len() - 4, Some(frame.len() - 16)),
-            Kind::Gre => (frame.len() - 3, None),
-        };
-        Some(Headers { octets: frame, vni, port })
+        Some(frame)
+    }
+
+    /// [`Self::open`] for the usual VXLAN packet, in a few instructions: no IP options, no UDP
+    /// checksum, no padding, no reserved bits. `None` says nothing about other packets.
+    #[inline(always)]
+    pub fn open_plain_vxlan<'f>(&self, frame: &'f [u8]) -> Option<(u32, &'f [u8])> {
+        let (outer, inner) = frame.split_first_chunk::<{ Kind::Vxlan.headers_len() }>()?;
+        let half = |at: usize| u16::from_be_bytes([outer[at], outer[at + 1]]);
+        let word = |at: usize| [outer[at], outer[at + 1], outer[at + 2], outer[at + 3]];
+        let term = |at| u64::from(u32::from_ne_bytes(word(at)));
+        let is_ours = outer[..6] == self.mac.octets()
+            && word(26) == self.theirs.octets()
+            && word(30) == self.ours.octets();
+        let is_ip = outer[12..15] == [0x08, 0x00, 0x45]
+            && usize::from(half(16)) == frame.len() - 14
+            && half(20) & !DONT_FRAGMENT == 0
+            && (term(14) + term(18) + term(22) + term(26) + term(30)).is_multiple_of(0xffff);
+        let is_udp = outer[23] == PROTOCOL_UDP
+            && half(36) == VXLAN_PORT
+            && usize::from(half(38)) == frame.len() - 34
+            && half(40) == 0;
+        let is_vxlan = word(42) == [0x08, 0, 0, 0] && outer[49] == 0;
+        (is_ours && is_ip && is_udp && is_vxlan).then(|| (u32::from_be_bytes(word(46)) >> 8, inner))
     }
 
     /// The VNI and the inner frame of what arrived for us; `None` if it is no packet of this tunnel.
@@ -176,18 +194,31 @@ mod tests {
         for kind in [Kind::Vxlan, Kind::Gre] {
             let tunnel = tunnel(kind);
             let inner: Vec<u8> = (0..60).collect();
-            let Headers { mut octets, vni, port } = tunnel.headers(inner.len()).unwrap();
-            octets[vni..vni + 3].copy_from_slice(&[1, 2, 3]);
-            if let Some(port) = port {
-                octets[port..port + 2].copy_from_slice(&[0xc0, 1]);
-            }
+            let mut octets = tunnel.headers(inner.len()).unwrap();
+            assert_eq!(octets.len(), kind.headers_len());
             octets.extend(&inner);
             let opened = tunnel.reversed().open(&octets);
-            assert_eq!(opened, Some((0x01_0203, &inner[..])), "{kind:?}");
+            assert_eq!(opened, Some((1, &inner[..])), "{kind:?}");
             assert_eq!(tunnel.open(&octets), None, "{kind:?}");
             // Any octet of the IP header is covered by its checksum.
             octets[20] ^= 1;
             assert_eq!(tunnel.reversed().open(&octets), None, "{kind:?}");
+        }
+    }
+
+    #[test]
+    fn the_short_way_accepts_nothing_that_the_long_way_refuses() {
+        let (ours, theirs) = (tunnel(Kind::Vxlan), tunnel(Kind::Vxlan).reversed());
+        let packet = [theirs.headers(60).unwrap(), vec![7; 60]].concat();
+        assert_eq!(ours.open_plain_vxlan(&packet), Some((1, &[7; 60][..])));
+        // Two bits, because one can make up for another in the checksum.
+        for bits in (0..400).flat_map(|one| (one..=400).map(move |other| [one, other])) {
+            let mut packet = packet.clone();
+            for bit in bits {
+                packet[bit / 8] ^= 1 << (bit % 8);
+            }
+            let short = ours.open_plain_vxlan(&packet);
+            assert!(short.is_none() || short == ours.open(&packet), "{bits:?}");
         }
     }
 

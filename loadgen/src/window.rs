@@ -39,7 +39,34 @@ impl Window {
     /// Notes a frame.
     #[inline]
     pub fn note(&mut self, sequence: u64) -> Arrival {
-        if sequence >= self.next {
+        if sequence != self.next {
+            return self.note_unexpected(sequence);
+        }
+        self.extend(1);
+        Arrival::InOrder
+    }
+
+    /// The number that follows the highest so far.
+    #[inline]
+    pub const fn next(&self) -> u64 {
+        self.next
+    }
+
+    /// Notes so many frames from that number on.
+    #[inline]
+    pub fn extend(&mut self, mut count: u64) {
+        while count > 0 {
+            let first = self.next % 64;
+            let here = count.min(64 - first);
+            let word = self.word(self.next);
+            *word = if first == 0 { 0 } else { *word } | (u64::MAX >> (64 - here)) << first;
+            self.next += here;
+            count -= here;
+        }
+    }
+
+    fn note_unexpected(&mut self, sequence: u64) -> Arrival {
+        if sequence > self.next {
             self.advance(sequence);
             *self.word(sequence) |= bit(sequence);
             return Arrival::InOrder;
@@ -103,6 +130,19 @@ mod tests {
     }
 
     proptest! {
+        #[test]
+        fn a_row_of_numbers_leaves_no_more_and_no_less(first in 1_u64..200, count in 0_u64..200) {
+            let mut window = Window::default();
+            window.extend(SPAN);
+            window.note(SPAN + first);
+            window.extend(count);
+            window.note(SPAN + 500);
+            for number in 0..500 {
+                let was_here = window.note(SPAN + number) == Arrival::Duplicate;
+                prop_assert_eq!(was_here, (first..=first + count).contains(&number));
+            }
+        }
+
         #[test]
         fn a_window_agrees_with_a_set_of_all_numbers(
             steps in proptest::collection::vec((0_u64..3000, any::<bool>()), 1..600)

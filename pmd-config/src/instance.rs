@@ -194,7 +194,7 @@ fn read_holder(file: &mut File) -> Holder {
 
 /// What is at the path of a socket.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum SocketState {
+pub enum SocketState {
     /// Nothing.
     Absent,
     /// A socket that nobody listens on.
@@ -206,7 +206,7 @@ pub(crate) enum SocketState {
 }
 
 /// Looks at a socket's path without disturbing whoever listens.
-pub(crate) fn socket_state(path: &Path) -> SocketState {
+pub fn socket_state(path: &Path) -> SocketState {
     let Ok(metadata) = fs::symlink_metadata(path) else { return SocketState::Absent };
     if !metadata.file_type().is_socket() {
         return SocketState::NotASocket;

@@ -10,7 +10,7 @@ mod tunnel;
 
 use std::path::Path;
 
-use pmd_config::node::{Kind, NodeErrors, NodeFile, ObjectName, Role};
+use pmd_config::node::{Kind, NodeErrors, NodeFile, Role};
 use serde::Deserialize;
 use toml::{Table, Value};
 
@@ -19,17 +19,11 @@ pub use self::stream::Stream;
 /// The most streams: each has a window and a histogram that should stay in the cache.
 pub const STREAMS_MAX: usize = 16;
 
-/// What the names of the generator's own interfaces begin with: their frames come straight back, which
-/// measures the generator alone.
-const LOOP_BACK: &str = "loop-back.";
-
 /// Interfaces and streams.
 #[derive(Clone, Debug)]
 pub struct Profile {
-    /// The devices, those for the loop-back among them.
+    /// The devices.
     pub node: NodeFile,
-    /// By which position a loop-back sends, and by which it receives.
-    pub loop_back: [usize; 2],
     /// At least one.
     pub streams: Vec<Stream>,
 }
@@ -91,8 +85,7 @@ impl Profile {
     /// Reads a profile. `folder` is for the lock files of the devices' owner; `cores` are the CPUs that
     /// the generator may poll on, as a node file writes them.
     pub fn parse(text: &str, folder: &Path, cores: &str) -> Result<Self, ProfileError> {
-        let Sections { mut interfaces, tunnels, streams } = toml::from_str(text)?;
-        interfaces.extend(loop_back(&interfaces, folder));
+        let Sections { interfaces, tunnels, streams } = toml::from_str(text)?;
         let mut node = node(interfaces, folder, cores)?;
         // Devices are opened in this order, and a memif client finds only a server that is there.
         node.interfaces.sort_by_key(|interface| {
@@ -111,40 +104,8 @@ impl Profile {
         let ends = (node.interfaces.as_slice(), tunnels.as_slice());
         let read = |(name, value): (String, _)| stream::read(&name, value, ends);
         let streams: Result<Vec<Stream>, ProfileError> = streams.into_iter().map(read).collect();
-        let own =
-            node.interfaces.iter().enumerate().filter(|(_, interface)| is_own(&interface.name));
-        let own: Vec<usize> = own.map(|(index, _)| index).collect();
-        let loop_back = [own.first(), own.last()].map(|end| end.copied().unwrap_or_default());
-        Ok(Self { streams: streams?, node, loop_back })
+        Ok(Self { streams: streams?, node })
     }
-}
-
-/// Whether an interface of this name is the generator's own.
-pub fn is_own(name: &ObjectName) -> bool {
-    name.as_str().starts_with(LOOP_BACK)
-}
-
-/// The generator's own interfaces. Streams over memif are measured with a memif link, so that the copy
-/// into the link and the one out of it count for the generator; others with a ring.
-fn loop_back(interfaces: &Table, folder: &Path) -> Table {
-    let of_kind =
-        |kind| move |interface: &Value| interface.get("kind").and_then(Value::as_str) == Some(kind);
-    // Buffers are made for the longest.
-    let mtu = interfaces.values().filter_map(|interface| interface.get("mtu")?.as_integer()).max();
-    let end = |keys: &[(&str, &str)]| {
-        let keys = keys.iter().map(|(key, value)| ((*key).to_owned(), Value::from(*value)));
-        let mtu = mtu.map(|mtu| ("mtu".to_owned(), mtu.into()));
-        Value::from(keys.chain(mtu).collect::<Table>())
-    };
-    if !interfaces.values().any(of_kind("memif")) {
-        return Table::from_iter([(format!("{LOOP_BACK}ring"), end(&[("kind", "ring")]))]);
-    }
-    let socket = folder.join("loop-back.sock").display().to_string();
-    let ends = ["client", "server"].map(|role| {
-        let keys = [("kind", "memif"), ("role", role), ("socket", &socket)];
-        (format!("{LOOP_BACK}{role}"), end(&keys))
-    });
-    Table::from_iter(ends)
 }
 
 /// The node file of a generator: nothing but devices.

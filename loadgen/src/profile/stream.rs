@@ -5,7 +5,7 @@ use pmd_config::node::Interface;
 use serde::Deserialize;
 use toml::Value;
 
-use super::{ProfileError, is_own};
+use super::ProfileError;
 use crate::flow::{Flows, Order, Stations, Tagging};
 use crate::probe::Probe;
 use crate::template::Template;
@@ -43,6 +43,8 @@ pub struct Stream {
     pub broadcast: f64,
     /// The share of frames that nobody may forward, 0 to 1.
     pub malformed: f64,
+    /// The share of long frames whose payload is written and verified, 0 to 1.
+    pub payloads: f64,
     /// Frames per second; `None`: as fast as possible.
     pub rate: Option<f64>,
 }
@@ -104,6 +106,7 @@ struct Section {
     order: Option<String>,
     broadcast: Option<f64>,
     malformed: Option<f64>,
+    payloads: Option<f64>,
     rate: Option<f64>,
 }
 
@@ -159,6 +162,7 @@ pub(super) fn read(
         order: keys.order(section.order.as_deref())?,
         broadcast: keys.share("broadcast", section.broadcast)?,
         malformed: keys.share("malformed", section.malformed)?,
+        payloads: keys.share("payloads", section.payloads.or(Some(1.0)))?,
         rate: keys.rate(section.rate)?,
     })
 }
@@ -176,8 +180,8 @@ impl Keys<'_> {
     fn interface(&self, key: &str, name: &str) -> Result<usize, ProfileError> {
         let found = self.interfaces.iter().position(|interface| interface.name.as_str() == name);
         found.ok_or_else(|| {
-            let theirs = self.interfaces.iter().filter(|interface| !is_own(&interface.name));
-            let names: Vec<&str> = theirs.map(|interface| interface.name.as_str()).collect();
+            let names: Vec<&str> =
+                self.interfaces.iter().map(|interface| interface.name.as_str()).collect();
             let remedy = match names.as_slice() {
                 [] => format!("add a section [interfaces.{name}]"),
                 names => format!("write one of: {}", names.join(", ")),

@@ -22,7 +22,6 @@ fn a_stream_has_everything_but_its_ends_by_default() {
     assert_eq!(stream.octets, [64]);
     assert_eq!((stream.sends, stream.arrives), (Tagging::Untagged, Tagging::Untagged));
     assert_eq!(stream.rate, None);
-    assert_eq!(profile.loop_back, [2, 2]);
 }
 
 #[test]
@@ -92,6 +91,7 @@ fn a_refused_value_is_named_with_its_key_and_what_to_write() {
             "streams.up.order: \"up\" is not a valid order; write \"incremental\" or",
         ),
         ("broadcast = 2.0", "streams.up.broadcast: 2 is not a valid share; write a fraction"),
+        ("payloads = -1.0", "streams.up.payloads: -1 is not a valid share"),
         ("rate = 0.0", "streams.up.rate: 0 is not a valid rate; write frames per second"),
         ("colour = 1", "streams.up: unknown field `colour`"),
     ];
@@ -99,16 +99,6 @@ fn a_refused_value_is_named_with_its_key_and_what_to_write() {
         let message = refusal(keys);
         assert!(message.contains(expected), "{keys}: {message}");
     }
-}
-
-#[test]
-fn streams_over_memif_are_compared_with_a_memif_link() {
-    let text = "[interfaces.z]\nkind = \"memif\"\nsocket = \"/run/z\"\n[streams.s]\nfrom = \"z\"\n\
-        to = \"z\"\n";
-    let profile = Profile::parse(text, Path::new("/run/generator"), "auto").unwrap();
-    let kinds = profile.loop_back.map(|end| profile.node.interfaces[end].kind.as_str());
-    // The client comes after all servers.
-    assert_eq!((profile.loop_back, kinds), ([0, 2], ["memif"; 2]));
 }
 
 #[test]

@@ -1,5 +1,6 @@
 use super::*;
 use crate::flow::{Order, Stations};
+use crate::source::Source;
 use crate::template::Patch;
 use crate::tunnel::Kind;
 use bridge_model::types::{MacAddr, VlanId, Vni};
@@ -21,6 +22,7 @@ fn stream() -> Stream {
         order: Order::Incremental,
         broadcast: 0.0,
         malformed: 0.0,
+        payloads: 1.0,
         rate: None,
     }
 }
@@ -35,7 +37,7 @@ fn frame(tagging: Tagging, octets: usize, sequence: u64) -> Vec<u8> {
 fn judged(stream: &Stream, frames: &[(usize, Vec<u8>)]) -> (Tally, u64, u64) {
     let mut sink = Sink::new(std::slice::from_ref(stream), 7, 1_000_000).unwrap();
     for (port, frame) in frames {
-        assert_eq!(sink.judge(*port, frame, 100), None);
+        assert_eq!(sink.judge(*port, &[frame], 100), None);
     }
     (sink.tallies[0], sink.corrupt, sink.foreign)
 }
@@ -61,17 +63,55 @@ fn a_frame_at_another_interface_or_with_another_tag_does_not_count_as_received()
     assert_eq!(judged(&tagged, &[(1, frame(TAGGED, 64, 0)), (1, other)]), (expected, 0, 0));
 }
 
-#[test]
-fn a_frame_in_a_tunnel_is_judged_by_its_vni_and_everything_inside() {
-    let ours = Tunnel {
+fn tunnel() -> Tunnel {
+    Tunnel {
         kind: Kind::Vxlan,
         ours: [192, 0, 2, 1].into(),
         theirs: [192, 0, 2, 2].into(),
         mac: MacAddr::from_u64(0x0200_0000_0001),
         peer: MacAddr::from_u64(0x0200_0000_0002),
-    };
+    }
+}
+
+#[test]
+fn a_batch_is_judged_like_its_frames_one_by_one() {
+    let vxlan = Tagging::Tunnelled { by: tunnel(), first: Vni::new(9).unwrap(), count: 2 };
+    for (tagging, len) in [(Tagging::Untagged, 60), (TAGGED, 64), (TAGGED, 140), (vxlan, 60)] {
+        let stream = Stream { arrives: tagging.reversed(), ..stream() };
+        let good = [0, 1, 2, 3, 3, 5, 6, 4, 2].map(|sequence| frame(tagging, len, sequence));
+        for at in 0..=good[2].len() {
+            let mut frames = good.clone();
+            match frames[2].get_mut(at) {
+                Some(byte) => *byte ^= 2,
+                None => frames[2].push(0),
+            }
+            let mut sink = Sink::new(std::slice::from_ref(&stream), 7, 1_000_000).unwrap();
+            sink.judge(1, &frames.each_ref().map(Vec::as_slice), 100);
+            let singly = judged(&stream, &frames.map(|frame| (1, frame)));
+            assert_eq!((sink.tallies[0], sink.corrupt, sink.foreign), singly, "{tagging:?} {at}");
+        }
+    }
+}
+
+#[test]
+fn a_frame_without_its_payload_is_still_held_to_its_length() {
+    let stream = Stream { octets: vec![500], payloads: 0.5, arrives: TAGGED, ..stream() };
+    let mut frames = [(); 4].map(|()| vec![0xee; 500]);
+    Source::new(&stream, 0, 7, 4, 1).fill(&mut frames.each_mut().map(Vec::as_mut_slice), 0);
+    assert_eq!(
+        frames.each_ref().map(|frame| frame.ends_with(&[0xee; 8])),
+        [true, false, true, false]
+    );
+    frames[2].pop();
+    frames[3][499] ^= 1;
+    let (tally, corrupt, _) = judged(&stream, &frames.map(|frame| (1, frame)));
+    assert_eq!((tally.received, corrupt), (2, 2));
+}
+
+#[test]
+fn a_frame_in_a_tunnel_is_judged_by_its_vni_and_everything_inside() {
     for kind in [Kind::Vxlan, Kind::Gre] {
-        let by = Tunnel { kind, ..ours };
+        let by = Tunnel { kind, ..tunnel() };
         let wrapped = |first| Tagging::Tunnelled { by, first: Vni::new(first).unwrap(), count: 2 };
         let arrives = wrapped(5000).reversed();
         let tunnelled = Stream { arrives, ..stream() };
@@ -120,10 +160,10 @@ fn padding_is_right_in_the_shortest_frame_only() {
 #[test]
 fn frames_of_an_earlier_run_are_not_counted_and_others_are_foreign() {
     let mut sink = Sink::new(&[stream()], 8, 1_000_000).unwrap();
-    let _ = sink.judge(1, &frame(Tagging::Untagged, 60, 0), 100);
+    let _ = sink.judge(1, &[&frame(Tagging::Untagged, 60, 0)], 100);
     assert_eq!((sink.tallies[0], sink.corrupt, sink.foreign), (Tally::default(), 0, 0));
     for octets in [&[][..], &[0; 13], &[0xff; 60]] {
-        let _ = sink.judge(1, octets, 100);
+        let _ = sink.judge(1, &[octets], 100);
     }
     assert_eq!(sink.foreign, 3);
 }

@@ -117,6 +117,27 @@ fn frames_in_tunnels_are_opened_and_verified_with_what_is_inside() {
 }
 
 #[test]
+fn every_frame_crosses_between_our_virtio_rings_and_the_vhost_library() {
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("link.sock");
+    let [guest, host] = ["guest:kind=virtio-user", "host:kind=vhost-user,role=server"]
+        .map(|end| format!("--interface={end},socket={}", socket.display()));
+    // Introducing these MACs takes every ring round twice.
+    let up = "--stream=up:from=guest,to=host,vlan=7,octets=imix,stations=1100";
+    let down = "--stream=down:from=host,to=guest,octets=imix,stations=1100";
+    let arguments =
+        [&guest, &host, up, down, "--seconds=0.2", "--warm-up=0", "--wait-for-forwarding"];
+    succeeds(&generator(folder.path(), &arguments).output().unwrap());
+    let result = result(folder.path());
+    for stream in result["streams"].as_array().unwrap() {
+        assert!(stream["received"].as_u64().unwrap() > 0, "{result}");
+        for nothing in ["lost", "duplicates", "reordered"] {
+            assert_eq!(stream[nothing], 0, "{nothing}: {result}");
+        }
+    }
+}
+
+#[test]
 fn a_search_ends_with_rates_and_latencies_at_parts_of_them() {
     let folder = tempfile::tempdir().unwrap();
     let ring = ["--interface", "r:kind=ring", "--stream", "loop:from=r,to=r", "--search"];
@@ -201,6 +222,15 @@ fn an_error_is_told_and_is_in_the_result() {
         (
             ["--interface", &socket, "--stream", "s:from=m,to=m"],
             "interface m has no link after 0 s",
+        ),
+        (
+            [
+                "--interface=r:kind=ring",
+                "--wait-for-forwarding",
+                "--stream",
+                "s:from=r,to=r,arrives=5",
+            ],
+            "stream s: no frame arrives as it should",
         ),
     ];
     for (arguments, expected) in cases {

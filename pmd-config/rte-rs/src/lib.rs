@@ -23,6 +23,7 @@ mod alarm;
 mod clock;
 mod devargs;
 mod device;
+pub mod direct;
 mod eal;
 mod errno;
 mod event;

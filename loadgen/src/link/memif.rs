@@ -1,0 +1,189 @@
+//! The generator's memif servers: a thread accepts clients, and hands their rings to the packet loop.
+
+use std::io::{self, Write as _};
+use std::os::fd::{AsFd as _, AsRawFd as _};
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::Duration;
+use std::{fs, thread};
+
+use nix::poll::{PollFd, PollFlags, PollTimeout, poll};
+use nix::sys::socket::{self, AddressFamily, Backlog, SockFlag, SockType, UnixAddr};
+use pmd_config::instance::{SocketState, socket_state};
+use rte_rs::direct::{MemifServer, Port, Reader, Writer};
+use rte_rs::memif::{self, HandshakeError, Link};
+
+use super::is_quiet;
+
+/// The longest wait for a message of a handshake.
+const ANSWER: Duration = Duration::from_secs(5);
+/// How long a client with zero copy waits for the other links. DPDK's closes the file of its
+/// buffers when its first link is up, so the others have to get that file before.
+const HOLD_MS: u16 = 300;
+
+/// The packet loop's side of a server.
+#[derive(Debug)]
+pub(super) struct ServerPort {
+    rings: Option<MemifServer>,
+    next: rtrb::Consumer<MemifServer>,
+}
+
+impl ServerPort {
+    fn rings(&mut self) -> Option<&mut MemifServer> {
+        while let Ok(rings) = self.next.pop() {
+            self.rings = Some(rings);
+        }
+        self.rings.as_mut()
+    }
+}
+
+impl Port for ServerPort {
+    fn send(&mut self, most: usize, room: u16, write: Writer<'_>) -> usize {
+        self.rings().map_or(0, |rings| rings.send(most, room, write))
+    }
+
+    fn receive(&mut self, read: Reader<'_>) -> usize {
+        self.rings().map_or(0, |rings| rings.receive(read))
+    }
+}
+
+/// The session's side. Dropping it removes the socket.
+#[derive(Debug)]
+pub(super) struct Carrier {
+    is_up: Arc<AtomicBool>,
+    socket: PathBuf,
+}
+
+impl Carrier {
+    pub(super) fn is_up(&self) -> bool {
+        self.is_up.load(Ordering::Acquire)
+    }
+}
+
+impl Drop for Carrier {
+    fn drop(&mut self) {
+        let _ = fs::remove_file(&self.socket);
+    }
+}
+
+/// The thread's side.
+struct Server {
+    socket: PathBuf,
+    id: u32,
+    client: Option<UnixStream>,
+    /// Negotiated, and not yet confirmed.
+    held: Option<Link>,
+    is_up: Arc<AtomicBool>,
+    port: rtrb::Producer<MemifServer>,
+}
+
+impl Server {
+    fn confirm(&mut self) {
+        let (Some(client), Some(link)) = (&self.client, self.held.take()) else { return };
+        if self.port.push(link.into()).is_ok() && memif::confirm(client.as_fd()).is_ok() {
+            self.is_up.store(true, Ordering::Release);
+        } else {
+            self.client = None;
+        }
+    }
+}
+
+/// All servers, some of which may share a socket.
+#[derive(Default)]
+pub(super) struct Listener {
+    sockets: Vec<(PathBuf, UnixListener)>,
+    servers: Vec<Server>,
+}
+
+impl Listener {
+    pub(super) fn add(&mut self, socket: &Path, id: u32) -> io::Result<(ServerPort, Carrier)> {
+        if !self.sockets.iter().any(|(path, _)| path == socket) {
+            self.sockets.push((socket.to_owned(), listen(socket)?));
+        }
+        let (port, next) = rtrb::RingBuffer::new(16);
+        let (socket, is_up) = (socket.to_owned(), Arc::default());
+        let carrier = Carrier { is_up: Arc::clone(&is_up), socket: socket.clone() };
+        self.servers.push(Server { socket, id, client: None, held: None, is_up, port });
+        Ok((ServerPort { rings: None, next }, carrier))
+    }
+
+    /// Serves until the process ends.
+    pub(super) fn start(mut self) {
+        if !self.servers.is_empty() {
+            thread::spawn(move || {
+                loop {
+                    self.turn();
+                }
+            });
+        }
+    }
+
+    fn turn(&mut self) {
+        let has_waited = self.wait();
+        for (path, listener) in &self.sockets {
+            let client = listener.accept();
+            // Now, so that a client that has left and is back finds its place free.
+            for server in &mut self.servers {
+                if server.client.take_if(|client| !is_quiet(client)).is_some() {
+                    server.is_up.store(false, Ordering::Release);
+                    server.held = None;
+                }
+            }
+            let Ok((client, _)) = client else { continue };
+            match admit(&mut self.servers, path, client) {
+                Ok(()) | Err(HandshakeError::Closed) => {}
+                Err(error) => {
+                    let _ = writeln!(io::stderr(), "sluice-loadgen: {}: {error}", path.display());
+                }
+            }
+        }
+        let is_complete = self.servers.iter().all(|server| server.client.is_some());
+        for server in &mut self.servers {
+            let copies = server.held.as_ref().is_some_and(|link| link.regions.len() == 1);
+            if has_waited || is_complete || copies {
+                server.confirm();
+            }
+        }
+    }
+
+    /// Sleeps until a client comes or goes; true if a link has been held long enough instead.
+    fn wait(&self) -> bool {
+        let listeners = self.sockets.iter().map(|(_, listener)| listener.as_fd());
+        let clients =
+            self.servers.iter().filter_map(|server| Some(server.client.as_ref()?.as_fd()));
+        let mut all: Vec<_> =
+            listeners.chain(clients).map(|fd| PollFd::new(fd, PollFlags::POLLIN)).collect();
+        let holds = self.servers.iter().any(|server| server.held.is_some());
+        poll(&mut all, PollTimeout::from(holds.then_some(HOLD_MS))) == Ok(0)
+    }
+}
+
+fn admit(servers: &mut [Server], path: &Path, client: UnixStream) -> Result<(), HandshakeError> {
+    client.set_read_timeout(Some(ANSWER))?;
+    let mut found = None;
+    let link = memif::negotiate(client.as_fd(), |id| {
+        found = servers.iter_mut().find(|server| server.socket == path && server.id == id);
+        match &found {
+            None => Err(format!("no interface has id {id}; give both ends the same id")),
+            Some(server) if server.client.is_some() => Err(format!("id {id} has a client already")),
+            Some(_) => Ok(u16::MAX),
+        }
+    })?;
+    if let Some(server) = found {
+        (server.client, server.held) = (Some(client), Some(link));
+    }
+    Ok(())
+}
+
+fn listen(path: &Path) -> io::Result<UnixListener> {
+    if socket_state(path) == SocketState::Stale {
+        fs::remove_file(path)?;
+    }
+    let flags = SockFlag::SOCK_CLOEXEC | SockFlag::SOCK_NONBLOCK;
+    let listener = socket::socket(AddressFamily::Unix, SockType::SeqPacket, flags, None)?;
+    socket::bind(listener.as_raw_fd(), &UnixAddr::new(path)?)?;
+    socket::listen(&listener, Backlog::MAXCONN)?;
+    Ok(listener.into())
+}

@@ -1,0 +1,68 @@
+//! A finished frame for each flow: sending one is a copy, a number and a check.
+
+use std::mem;
+
+use crate::flow::Flows;
+use crate::probe::{Probe, Unnumbered};
+use crate::template::BLOCK;
+
+/// With more, the frames would come from beyond the second cache, and making them anew is faster.
+pub const FLOWS_MAX: u32 = 2048;
+
+/// Frames of one length, of at most two blocks.
+#[derive(Clone, Debug)]
+pub struct Prepared {
+    /// By flow, each in whole blocks.
+    frames: Vec<u8>,
+    probes: Vec<Unnumbered>,
+    len: usize,
+    /// Where the probe starts.
+    probe: usize,
+}
+
+impl Prepared {
+    /// For frames with their addresses at `start` and their probe at `probe`. `None` if they are too long.
+    pub fn new(frames: impl Iterator<Item = Vec<u8>>, start: usize, probe: usize) -> Option<Self> {
+        let mut all = Self { frames: Vec::new(), probes: Vec::new(), len: 0, probe };
+        for mut frame in frames {
+            all.len = Some(frame.len()).filter(|len| *len <= 2 * BLOCK)?;
+            let addresses = frame.get(start..)?.first_chunk()?;
+            let decoded = Probe::decode(addresses, frame.get(probe..)?.first_chunk()?)?;
+            all.probes.push(decoded.unnumbered(addresses));
+            frame.resize(all.len.next_multiple_of(BLOCK), 0);
+            all.frames.extend(frame);
+        }
+        Some(all)
+    }
+
+    /// Writes the frames from number `first` on, and shortens each buffer to its frame.
+    pub fn fill(&self, buffers: &mut [&mut [u8]], flows: &mut Flows, first: u64) {
+        if self.len <= BLOCK {
+            self.copy::<BLOCK>(buffers, flows, first);
+        } else {
+            self.copy::<{ 2 * BLOCK }>(buffers, flows, first);
+        }
+    }
+
+    #[inline(never)]
+    fn copy<const LEN: usize>(&self, buffers: &mut [&mut [u8]], flows: &mut Flows, first: u64) {
+        let (frames, _) = self.frames.as_chunks::<LEN>();
+        // These hold anyway, and saying so takes the checks out of the loop.
+        let (len, at) = (self.len.min(LEN), self.probe.min(LEN - Probe::LEN));
+        let Some(probes) = self.probes.get(..frames.len()) else { return };
+        let mut sequence = first;
+        for buffer in buffers {
+            let flow = flows.next_index(sequence) as usize;
+            if let Some(place) = mem::take(buffer).first_chunk_mut::<LEN>()
+                && let Some(frame) = frames.get(flow)
+            {
+                *place = *frame;
+                if let Some(wire) = place[at..].first_chunk_mut() {
+                    probes[flow].number(wire, sequence);
+                }
+                *buffer = &mut place[..len];
+            }
+            sequence = sequence.wrapping_add(1);
+        }
+    }
+}

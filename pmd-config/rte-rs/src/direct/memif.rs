@@ -1,0 +1,215 @@
+//! The server's end of a memif link.
+
+use std::ptr::NonNull;
+use std::slice;
+use std::sync::Arc;
+use std::sync::atomic::Ordering::{Acquire, Release};
+
+use super::{
+    BATCH, Batch, Port, Reader, Writer, prefetch, prefetch_buffer, prefetch_frame,
+    prefetch_to_write,
+};
+use crate::SharedMemory;
+use crate::memif::{Descriptor, Link, Ring};
+
+/// Sends by the first ring to the client, and receives from all rings of the other direction.
+#[derive(Debug)]
+pub struct MemifServer {
+    regions: Regions,
+    receive: Vec<Cursor>,
+    transmit: Option<Cursor>,
+    /// For a frame that takes several buffers.
+    whole: Box<[u8]>,
+}
+
+#[derive(Debug)]
+struct Regions(Vec<Arc<SharedMemory>>);
+
+impl Regions {
+    /// The first `len` bytes of a buffer.
+    #[inline]
+    fn at(&self, descriptor: Descriptor, len: u32) -> Option<NonNull<u8>> {
+        self.0.get(usize::from(descriptor.region))?.at(descriptor.offset, len)
+    }
+}
+
+#[derive(Debug)]
+struct Cursor {
+    ring: Ring,
+    /// As last read. Each reading takes its cache line from the client.
+    head: u16,
+    tail: u16,
+}
+
+impl Cursor {
+    /// How many slots are ours, up to `most`.
+    #[inline]
+    fn ready(&mut self, most: usize) -> usize {
+        if usize::from(self.head.wrapping_sub(self.tail)) < most {
+            self.head = self.ring.head().load(Acquire);
+        }
+        usize::from(self.head.wrapping_sub(self.tail).min(self.ring.slots())).min(most)
+    }
+
+    #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "positions count modulo 2^16")]
+    const fn position(&self, index: usize) -> u16 {
+        self.tail.wrapping_add(index as u16)
+    }
+
+    #[inline]
+    fn get(&self, index: usize) -> Descriptor {
+        self.ring.get(self.position(index))
+    }
+
+    #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "a frame is shorter than 64 KiB")]
+    fn fill(&self, index: usize, len: usize, flags: u16) {
+        let descriptor = Descriptor { flags, len: len as u32, ..self.get(index) };
+        self.ring.set_keeping_offset(self.position(index), descriptor);
+    }
+
+    #[inline]
+    fn release(&mut self, count: usize) {
+        self.tail = self.position(count);
+        self.ring.tail().store(self.tail, Release);
+    }
+
+    /// Asks for all lines of so many slots at once: read in turn, each would be waited for.
+    #[inline]
+    fn fetch(&self, count: usize, prefetch: impl Fn(*const u8)) {
+        const SLOTS_PER_LINE: usize = 4;
+        for line in 0..count.div_ceil(SLOTS_PER_LINE) {
+            prefetch(self.ring.address(self.position(line * SLOTS_PER_LINE)).as_ptr());
+        }
+    }
+
+    fn send(&mut self, regions: &Regions, ready: usize, room: u16, write: Writer<'_>) -> usize {
+        self.fetch(ready, prefetch_to_write);
+        let mut batch = Batch::EMPTY;
+        let buffers = batch.gather(ready, |index| {
+            let descriptor = self.get(index);
+            let start = regions.at(descriptor, room.into());
+            let start = start.filter(|_| descriptor.len >= room.into())?.as_ptr();
+            prefetch_buffer(start, room.into());
+            // SAFETY: inside a region, and ours until `release`.
+            Some(unsafe { slice::from_raw_parts_mut(start, room.into()) })
+        });
+        write(buffers);
+        for (index, frame) in buffers.iter().enumerate() {
+            self.fill(index, frame.len(), 0);
+        }
+        self.release(buffers.len());
+        buffers.len()
+    }
+
+    /// Sends one frame, if the buffers on offer hold the longest that it can be.
+    #[cold]
+    fn send_in_parts(&mut self, regions: &Regions, whole: &mut [u8], write: Writer<'_>) -> usize {
+        let (ready, mut room) = (self.ready(usize::MAX), 0);
+        let fits = (0..ready).any(|index| {
+            room += self.get(index).len as usize;
+            room >= whole.len()
+        });
+        if !fits {
+            return 0;
+        }
+        let mut frames = [whole];
+        write(&mut frames);
+        let (mut rest, mut count) = (&*frames[0], 0);
+        while !rest.is_empty() && count < ready {
+            let descriptor = self.get(count);
+            let part;
+            (part, rest) = rest.split_at(rest.len().min(descriptor.len as usize));
+            if let Some(start) = regions.at(descriptor, descriptor.len) {
+                // SAFETY: inside a region, ours until `release`, and no shorter than `part`.
+                unsafe { start.as_ptr().copy_from(part.as_ptr(), part.len()) };
+            }
+            self.fill(count, part.len(), if rest.is_empty() { 0 } else { Descriptor::NEXT });
+            count += 1;
+        }
+        self.release(count);
+        1
+    }
+
+    fn receive(&mut self, regions: &Regions, ready: usize, read: Reader<'_>) -> usize {
+        self.fetch(ready, prefetch);
+        let mut batch = Batch::EMPTY;
+        let frames = batch.gather(ready, |index| {
+            let descriptor = self.get(index);
+            let is_whole = descriptor.flags & Descriptor::NEXT == 0;
+            let start = regions.at(descriptor, descriptor.len).filter(|_| is_whole)?.as_ptr();
+            prefetch_frame(start, descriptor.len as usize);
+            // SAFETY: inside a region, and ours until `release`.
+            Some(unsafe { slice::from_raw_parts(start, descriptor.len as usize) })
+        });
+        read(frames);
+        self.release(frames.len());
+        frames.len()
+    }
+
+    /// Receives one frame. A part that is in no region, or beyond the longest frame, is left out.
+    #[cold]
+    fn receive_in_parts(&mut self, regions: &Regions, whole: &mut [u8], read: Reader<'_>) -> usize {
+        let mut len = 0;
+        for index in 0..self.ready(usize::MAX) {
+            let descriptor = self.get(index);
+            if let Some(start) = regions.at(descriptor, descriptor.len)
+                && let Some(part) = whole.get_mut(len..len + descriptor.len as usize)
+            {
+                // SAFETY: inside a region, ours until `release`, and as long as `part`.
+                unsafe { part.as_mut_ptr().copy_from(start.as_ptr(), part.len()) };
+                len += part.len();
+            }
+            if descriptor.flags & Descriptor::NEXT == 0 {
+                read(&[&whole[..len]]);
+                self.release(index + 1);
+                return 1;
+            }
+        }
+        0
+    }
+}
+
+impl From<Link> for MemifServer {
+    fn from(link: Link) -> Self {
+        let cursor = |ring| Cursor { ring, head: 0, tail: 0 };
+        Self {
+            regions: Regions(link.regions),
+            receive: link.receive.into_iter().map(cursor).collect(),
+            transmit: link.transmit.into_iter().next().map(cursor),
+            whole: vec![0; u16::MAX.into()].into(),
+        }
+    }
+}
+
+impl Port for MemifServer {
+    fn send(&mut self, most: usize, room: u16, write: Writer<'_>) -> usize {
+        let Some(cursor) = &mut self.transmit else { return 0 };
+        let ready = cursor.ready(most);
+        if ready == 0 {
+            return 0;
+        }
+        let mut count = cursor.send(&self.regions, ready, room, write);
+        if count == 0 {
+            let whole = &mut self.whole[..room.into()];
+            count = (0..ready).map(|_| cursor.send_in_parts(&self.regions, whole, write)).sum();
+        }
+        cursor.ring.notify();
+        count
+    }
+
+    fn receive(&mut self, read: Reader<'_>) -> usize {
+        let mut total = 0;
+        for cursor in &mut self.receive {
+            let ready = cursor.ready(BATCH);
+            if ready == 0 {
+                continue;
+            }
+            let count = cursor.receive(&self.regions, ready, read);
+            let in_parts = |_| cursor.receive_in_parts(&self.regions, &mut self.whole, read);
+            total += count + (count..ready).map(in_parts).sum::<usize>();
+        }
+        total
+    }
+}
