@@ -27,6 +27,8 @@ pub(crate) fn folder(node: &NodeFile) -> PathBuf {
 pub(crate) enum Use {
     /// It raises the MTU and sets the interface up.
     AfPacket { mtu: u16 },
+    /// The same, and it turns VLAN stripping off.
+    AfXdp { mtu: u16 },
     /// DPDK's driver sets everything, and leaves the interface down.
     Tap { mtu: u16 },
 }
@@ -62,6 +64,8 @@ struct Record {
     used_as: Use,
     #[serde(with = "StoredSettings")]
     found: KernelSettings,
+    /// As it was found, if Sluice changes it.
+    tag_stripping: Option<[bool; 2]>,
 }
 
 /// How the use of an interface ended.
@@ -89,7 +93,7 @@ impl Record {
     fn undone(&self, now: KernelSettings, end: End) -> KernelSettings {
         let found = self.found;
         match self.used_as {
-            Use::AfPacket { mtu } => {
+            Use::AfPacket { mtu } | Use::AfXdp { mtu } => {
                 let mtu = u32::from(mtu);
                 let is_raised = now.mtu > found.mtu && (mtu..=mtu + TAGS).contains(&now.mtu);
                 let is_up = match end {
@@ -105,6 +109,9 @@ impl Record {
 
     /// An interface that is gone needs nothing, and for one that refuses there is no other way.
     fn restore(&self, link: &KernelLink, end: End) {
+        if let Some(found) = self.tag_stripping {
+            let _ = link.set_tag_stripping(found);
+        }
         if let Ok(now) = link.settings() {
             let _ = link.apply(&self.undone(now, end));
         }
@@ -126,8 +133,11 @@ impl Borrowed {
         let (now, interface) = (link.settings().ok()?, Identity::of(&link));
         let path = folder.join(format!("{}.toml", interface.index));
         let left = Record::read(&path).filter(|left| left.interface == interface);
+        let tag_stripping = left.as_ref().and_then(|left| left.tag_stripping).or_else(|| {
+            matches!(used_as, Use::AfXdp { .. }).then(|| link.tag_stripping().ok()).flatten()
+        });
         let found = left.map_or(now, |left| left.undone(now, End::Crashed));
-        let record = Record { interface, used_as, found };
+        let record = Record { interface, used_as, found, tag_stripping };
         // A full or read-only disk must not keep a gateway from forwarding.
         record.write(&path);
         Some(Self { link, record, path })
@@ -148,7 +158,7 @@ impl Drop for Borrowed {
 pub(crate) fn restore_left(node: &NodeFile) -> Vec<PathBuf> {
     let is_named = |name: &str| {
         node.interfaces.iter().any(|one| {
-            matches!(&one.kind, Kind::AfPacket { interface } | Kind::Tap { interface } if interface == name)
+            matches!(&one.kind, Kind::AfPacket { interface } | Kind::AfXdp { interface } | Kind::Tap { interface } if interface == name)
         })
     };
     let mut removed = Vec::new();
@@ -186,7 +196,12 @@ mod tests {
     const DOWN: KernelSettings = KernelSettings { is_up: false, ..UP };
 
     fn record(used_as: Use, found: KernelSettings) -> Record {
-        Record { interface: Identity { boot: "b".into(), namespace: 7, index: 3 }, used_as, found }
+        Record {
+            interface: Identity { boot: "b".into(), namespace: 7, index: 3 },
+            used_as,
+            found,
+            tag_stripping: None,
+        }
     }
 
     #[test]

@@ -152,6 +152,7 @@ impl RunningDevice {
             }
             PlannedDevice::Pci { .. }
             | PlannedDevice::AfPacket { .. }
+            | PlannedDevice::AfXdp { .. }
             | PlannedDevice::Tap { .. }
             | PlannedDevice::VhostUser { .. }
             | PlannedDevice::Ring
@@ -164,6 +165,7 @@ impl RunningDevice {
             | PlannedDevice::VirtioUser { socket } => Some(socket.clone()),
             PlannedDevice::Pci { .. }
             | PlannedDevice::AfPacket { .. }
+            | PlannedDevice::AfXdp { .. }
             | PlannedDevice::Tap { .. }
             | PlannedDevice::Ring
             | PlannedDevice::Pcap { .. }
@@ -376,7 +378,8 @@ fn start_device(
 ) -> Result<(RunningDevice, Queues), BringUpError> {
     let named = |source| BringUpError::Device { interface: interface.name.clone(), source };
     let claim = match &interface.device {
-        PlannedDevice::AfPacket { interface: kernel } => {
+        PlannedDevice::AfPacket { interface: kernel }
+        | PlannedDevice::AfXdp { interface: kernel } => {
             Some(Claim::take(kernel).map_err(|source| BringUpError::Claim {
                 interface: interface.name.clone(),
                 source,
@@ -410,6 +413,9 @@ fn borrow(interface: &PlannedInterface, records: &Path) -> Option<Borrowed> {
         PlannedDevice::AfPacket { interface } => {
             Borrowed::note(interface, Use::AfPacket { mtu }, records)
         }
+        PlannedDevice::AfXdp { interface } => {
+            Borrowed::note(interface, Use::AfXdp { mtu }, records)
+        }
         PlannedDevice::Tap { interface } => Borrowed::note(interface, Use::Tap { mtu }, records),
         _ => None,
     }
@@ -427,6 +433,7 @@ fn device_spec(interface: &PlannedInterface, index: usize) -> Result<DeviceSpec,
     match &interface.device {
         PlannedDevice::Pci { address, .. } => DeviceSpec::pci(&address.to_string(), &interface.nic),
         PlannedDevice::AfPacket { interface } => DeviceSpec::af_packet(interface),
+        PlannedDevice::AfXdp { interface } => DeviceSpec::af_xdp(interface),
         PlannedDevice::Tap { interface } => DeviceSpec::tap(&name, interface, MacSource::Random),
         PlannedDevice::Memif { role: side, socket, id } => {
             DeviceSpec::memif(&name, socket, *id, role(*side), mtu)

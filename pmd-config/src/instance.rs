@@ -234,6 +234,7 @@ fn own_sockets(node: &NodeFile) -> Vec<PathBuf> {
             | Kind::VhostUser { role: Role::Client, .. }
             | Kind::Pci(_)
             | Kind::AfPacket { .. }
+            | Kind::AfXdp { .. }
             | Kind::Tap { .. }
             | Kind::VirtioUser { .. }
             | Kind::Ring

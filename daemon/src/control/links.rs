@@ -57,7 +57,7 @@ impl LinkPoller {
         let can_wait = |id: InterfaceId, interface: &Interface| {
             let is_trunk =
                 |table: &InterfaceTable| matches!(table.tagged, TaggedClasses::Trunk { .. });
-            matches!(interface.config.kind, Kind::AfPacket { .. })
+            matches!(interface.config.kind, Kind::AfPacket { .. } | Kind::AfXdp { .. })
                 && !tables.interfaces.get(id.index()).is_some_and(is_trunk)
         };
         let waiting = interfaces.iter().filter(|(id, interface)| can_wait(*id, interface)).count();

@@ -118,7 +118,10 @@ impl Opener {
     /// The host as it is now, if the checks of these interfaces look at its NICs or kernel interfaces.
     fn probe_for(&self, interfaces: &[(InterfaceId, node::Interface)]) -> Option<Host> {
         let is_needed = interfaces.iter().any(|(_, one)| {
-            matches!(one.kind, Kind::Pci { .. } | Kind::AfPacket { .. } | Kind::Tap { .. })
+            matches!(
+                one.kind,
+                Kind::Pci { .. } | Kind::AfPacket { .. } | Kind::AfXdp { .. } | Kind::Tap { .. }
+            )
         });
         is_needed.then(|| Host::probe(&self.host.root, &self.host.environment))
     }

@@ -16,7 +16,9 @@ const FILE: &str = "lacp-system-id";
 /// The MACs of NICs and existing kernel interfaces. Other kinds have random MACs, or the same on every host.
 pub(super) fn own_macs(interfaces: &Interfaces) -> Vec<MacAddr> {
     let all = interfaces.iter().map(|(_, interface)| interface);
-    let own = all.filter(|one| matches!(one.config.kind, Kind::Pci { .. } | Kind::AfPacket { .. }));
+    let own = all.filter(|one| {
+        matches!(one.config.kind, Kind::Pci { .. } | Kind::AfPacket { .. } | Kind::AfXdp { .. })
+    });
     own.map(Interface::mac).collect()
 }
 

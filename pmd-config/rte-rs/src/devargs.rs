@@ -2,6 +2,7 @@
 
 use crate::mempool::FRAME_OVERHEAD;
 use crate::nic::NicSettings;
+use crate::packet::Family;
 use crate::vhost::VhostSpec;
 use std::ffi::CString;
 use std::fmt;
@@ -55,8 +56,8 @@ pub enum InvalidSpec {
 pub(crate) enum Backing {
     /// Nothing.
     None,
-    /// An interface of the device's name that was there before, opened beside the kernel's own stack.
-    Opened,
+    /// An interface of the device's name that was there before.
+    Opened(Family),
     /// An interface that the driver makes and that goes with it.
     Made,
 }
@@ -135,7 +136,13 @@ impl DeviceSpec {
     pub fn af_packet(interface: &str) -> Result<Self, InvalidSpec> {
         let interface = checked("interface", interface, INTERFACE_NAME_MAX)?;
         let spec = Self::vdev("packet", interface, String::new())?;
-        Ok(Self { name: interface.to_owned(), backing: Backing::Opened, ..spec })
+        Ok(Self { name: interface.to_owned(), backing: Backing::Opened(Family::Packet), ..spec })
+    }
+
+    /// The same through XDP sockets, which take all its frames from the kernel's own stack. It has at
+    /// most as many queue pairs as the kernel has given the interface.
+    pub fn af_xdp(interface: &str) -> Result<Self, InvalidSpec> {
+        Ok(Self { backing: Backing::Opened(Family::Xdp), ..Self::af_packet(interface)? })
     }
 
     /// A kernel interface that is made with the device and goes with it. Its MTU is at most 1500: the

@@ -3,6 +3,8 @@
 //! `net_tap` reports "up" whatever happens to the interface. So the kernel is asked itself, by
 //! index: the index stays with an interface that is renamed and dies with it.
 
+mod ethtool;
+
 use crate::errno::Errno;
 use std::ffi::{CString, c_char, c_int, c_short};
 use std::mem::{MaybeUninit, size_of};
@@ -272,6 +274,16 @@ impl KernelLink {
             if is_set { flags | bit } else { flags & !bit }
         };
         self.0.set_flags(|flags| bits.into_iter().fold(flags, with)).and(mtu).and(mac)
+    }
+
+    /// Whether it takes 802.1Q tags, and 802.1ad tags, off the frames that it receives.
+    pub fn tag_stripping(&self) -> Result<[bool; 2], Errno> {
+        self.0.tag_stripping()
+    }
+
+    /// Changes that.
+    pub fn set_tag_stripping(&self, wanted: [bool; 2]) -> Result<(), Errno> {
+        self.0.set_tag_stripping(wanted)
     }
 
     /// Sets it up.

@@ -22,6 +22,7 @@ enum Receive {
     Ethdev(RawQueue),
     Vhost(vhost::Receiver),
     Packet(Box<packet::Receiver>),
+    Xdp(Box<packet::xdp::Receiver>),
 }
 
 /// A transmit queue of a started device: movable to another thread, never shared between two.
@@ -33,6 +34,7 @@ enum Transmit {
     Ethdev(RawQueue),
     Vhost(vhost::Sender),
     Packet(packet::Sender),
+    Xdp(Box<packet::xdp::Sender>),
 }
 
 /// One index of one ethdev. Whoever holds it is the only one to.
@@ -136,6 +138,10 @@ impl RxQueue {
         Self(Receive::Vhost(receiver))
     }
 
+    pub(crate) fn of_xdp(receiver: packet::xdp::Receiver) -> Self {
+        Self(Receive::Xdp(Box::new(receiver)))
+    }
+
     pub(crate) fn of_socket(receiver: packet::Receiver) -> Self {
         Self(Receive::Packet(Box::new(receiver)))
     }
@@ -144,6 +150,7 @@ impl RxQueue {
     pub const fn index(&self) -> u16 {
         match &self.0 {
             Receive::Ethdev(queue) => queue.index,
+            Receive::Xdp(receiver) => receiver.index,
             Receive::Vhost(_) | Receive::Packet(_) => 0,
         }
     }
@@ -170,6 +177,7 @@ impl RxQueue {
             Receive::Ethdev(queue) => queue.receive(places),
             Receive::Vhost(receiver) => receiver.receive(places),
             Receive::Packet(receiver) => receiver.receive(places),
+            Receive::Xdp(receiver) => receiver.receive(places),
         };
         // SAFETY: the driver has filled so many places.
         let raw = unsafe { std::slice::from_raw_parts(places.as_ptr().cast(), count) };
@@ -193,6 +201,10 @@ impl TxQueue {
         Self(Transmit::Vhost(sender))
     }
 
+    pub(crate) fn of_xdp(sender: packet::xdp::Sender) -> Self {
+        Self(Transmit::Xdp(Box::new(sender)))
+    }
+
     pub(crate) const fn of_socket(sender: packet::Sender) -> Self {
         Self(Transmit::Packet(sender))
     }
@@ -201,6 +213,7 @@ impl TxQueue {
     pub const fn index(&self) -> u16 {
         match &self.0 {
             Transmit::Ethdev(queue) => queue.index,
+            Transmit::Xdp(sender) => sender.index,
             Transmit::Vhost(_) | Transmit::Packet(_) => 0,
         }
     }
@@ -224,6 +237,7 @@ impl TxQueue {
             Transmit::Ethdev(queue) => queue.lease.frame_octets_max(),
             Transmit::Vhost(sender) => sender.frame_octets_max(),
             Transmit::Packet(sender) => sender.frame_octets_max(),
+            Transmit::Xdp(sender) => sender.frame_octets_max(),
         }
     }
 
@@ -272,6 +286,8 @@ impl TxQueue {
             Transmit::Vhost(sender) => unsafe { sender.transmit(raw, flow_hash) },
             // SAFETY: as above.
             Transmit::Packet(sender) => unsafe { sender.transmit(raw) },
+            // SAFETY: as above.
+            Transmit::Xdp(sender) => unsafe { sender.transmit(raw) },
         };
         // SAFETY: the driver owns the first `sent` now and frees them; it did not take the others.
         unsafe { adopt(burst, raw.get(sent..).unwrap_or_default()) };

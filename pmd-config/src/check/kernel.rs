@@ -1,4 +1,4 @@
-//! Checks of the kinds that go through the kernel: packet sockets and taps.
+//! Checks of the kinds that go through the kernel: packet sockets, XDP sockets and taps.
 
 use std::collections::BTreeSet;
 use std::iter::once;
@@ -9,13 +9,21 @@ use crate::node::{Interface, Kind, NodeFile};
 use crate::probe::{Capability, Host};
 
 const PACKET_SOCKET: &[Capability] = &[Capability::NetRaw, Capability::NetAdmin];
+const XDP_SOCKET: &[Capability] = &[Capability::NetRaw, Capability::NetAdmin, Capability::Bpf];
 const TAP: &[Capability] = &[Capability::NetAdmin];
 
 /// Checks what only a restart can fix: a process never gains a capability.
 pub(super) fn capabilities(host: &Host, interface: &Interface, findings: &mut Findings) {
-    if matches!(interface.kind, Kind::AfPacket { .. }) {
-        permitted(host, interface, PACKET_SOCKET, findings);
+    if matches!(interface.kind, Kind::AfPacket { .. } | Kind::AfXdp { .. }) {
+        permitted(host, interface, for_sockets(host, interface), findings);
     }
+}
+
+fn for_sockets(host: &Host, interface: &Interface) -> &'static [Capability] {
+    // CAP_SYS_ADMIN includes CAP_BPF.
+    let needs_bpf =
+        matches!(interface.kind, Kind::AfXdp { .. }) && !host.process.has(Capability::SysAdmin);
+    if needs_bpf { XDP_SOCKET } else { PACKET_SOCKET }
 }
 
 /// Whether the process may do what the kind needs.
@@ -41,7 +49,8 @@ fn permitted(
     false
 }
 
-pub(super) fn af_packet(
+/// An interface that the kernel has already: `af_packet` or `af_xdp`.
+pub(super) fn existing(
     context: &Context<'_>,
     interface: &Interface,
     name: &str,
@@ -67,14 +76,22 @@ pub(super) fn af_packet(
         findings.fail(subject, "lo is the loopback interface, which carries no Ethernet", fix);
         return false;
     }
-    if !permitted(host, interface, PACKET_SOCKET, findings) {
+    if !permitted(host, interface, for_sockets(host, interface), findings) {
         return false;
     }
+    let summary = if matches!(interface.kind, Kind::AfXdp { .. }) {
+        if !suits_xdp(context, interface, name, findings) {
+            return false;
+        }
+        format!("af_xdp {name}: the host's own stack will get none of its frames")
+    } else {
+        format!("af_packet {name}: functional, not fast")
+    };
     if let Some(text) = shared_with_host(context.node, host, interface) {
         findings.warn(&subject, text, "use a dedicated interface for the gateway");
     }
     let Some(detail) = &kernel.detail else {
-        findings.ok(subject, format!("af_packet {name}: functional, not fast"));
+        findings.ok(subject, summary);
         return true;
     };
     if let Some(master) = &detail.master {
@@ -86,14 +103,37 @@ pub(super) fn af_packet(
         return false;
     }
     let down = if detail.is_up { "" } else { "; is down, will be set up" };
-    let text = format!("af_packet {name}: functional, not fast{down}");
-    findings.ok(subject, text);
+    findings.ok(subject, format!("{summary}{down}"));
     true
+}
+
+fn suits_xdp(
+    context: &Context<'_>,
+    interface: &Interface,
+    name: &str,
+    findings: &mut Findings,
+) -> bool {
+    let protocols = context.host.root.text("/proc/thread-self/net/protocols");
+    if protocols.is_some_and(|table| !table.lines().any(|line| line.starts_with("XDP "))) {
+        let fix = "use a kernel with CONFIG_XDP_SOCKETS, or kind = \"af_packet\"";
+        findings.fail(subject(interface), "this kernel has no XDP sockets", fix);
+        return false;
+    }
+    let Some(reason) = carried_for_host(context.node, context.host, name) else { return true };
+    let text = format!("{name} carries {reason}, which af_xdp would cut off");
+    findings.fail(subject(interface), text, "use a dedicated interface, or kind = \"af_packet\"");
+    false
 }
 
 /// A warning, if an `af_packet` interface is one that this host itself depends on.
 pub fn shared_with_host(node: &NodeFile, host: &Host, interface: &Interface) -> Option<String> {
     let Kind::AfPacket { interface: name } = &interface.kind else { return None };
+    let reason = carried_for_host(node, host, name)?;
+    Some(format!("{name} carries {reason}: its frames will be bridged as well"))
+}
+
+/// What this host itself needs a kernel interface for.
+fn carried_for_host(node: &NodeFile, host: &Host, name: &str) -> Option<String> {
     let cluster = || {
         let cluster = node.cluster.as_ref()?;
         let advertised = cluster.advertise.parse::<SocketAddr>().ok();
@@ -103,8 +143,7 @@ pub fn shared_with_host(node: &NodeFile, host: &Host, interface: &Interface) -> 
             own.find(|one| host.with_lower(once(one.interface.as_str())).contains(name))?;
         Some(format!("the cluster address {}", carried.address))
     };
-    let reason = cluster().or_else(|| host.management.reason(name).map(str::to_owned))?;
-    Some(format!("{name} carries {reason}: its frames will be bridged as well"))
+    cluster().or_else(|| host.management.reason(name).map(str::to_owned))
 }
 
 /// An interface is not there: what to say and what to do.
@@ -128,7 +167,9 @@ fn absent(context: &Context<'_>, name: &str) -> (String, String) {
 /// The kernel interfaces that the node's interfaces have or will have.
 fn configured<'a>(context: &'a Context<'_>) -> BTreeSet<&'a str> {
     let named = context.node.interfaces.iter().filter_map(|one| match &one.kind {
-        Kind::AfPacket { interface } | Kind::Tap { interface } => Some(interface),
+        Kind::AfPacket { interface } | Kind::AfXdp { interface } | Kind::Tap { interface } => {
+            Some(interface)
+        }
         _ => None,
     });
     let nics = nics::named(context).filter_map(|(_, address)| context.host.pci_device(address));

@@ -266,8 +266,8 @@ fn device(
 ) -> Option<(PlannedDevice, Option<u32>)> {
     let fits = match &interface.kind {
         Kind::Pci(selector) => return nics::check(context, interface, selector, findings),
-        Kind::AfPacket { interface: kernel } => {
-            kernel::af_packet(context, interface, kernel, findings)
+        Kind::AfPacket { interface: kernel } | Kind::AfXdp { interface: kernel } => {
+            kernel::existing(context, interface, kernel, findings)
         }
         Kind::Tap { interface: kernel } => kernel::tap(context, interface, kernel, findings),
         Kind::Memif { role, socket, .. } => {

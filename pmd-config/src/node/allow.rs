@@ -82,7 +82,7 @@ impl Allow {
         }
         match &interface.kind {
             Kind::Pci(selector) => self.device(&selector.to_string(), requester),
-            Kind::AfPacket { interface } | Kind::Tap { interface } => {
+            Kind::AfPacket { interface } | Kind::AfXdp { interface } | Kind::Tap { interface } => {
                 self.device(interface, requester)
             }
             Kind::Memif { socket, .. }

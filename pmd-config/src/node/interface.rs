@@ -37,6 +37,11 @@ pub enum Kind {
         /// The kernel's name of it.
         interface: String,
     },
+    /// A kernel interface through XDP sockets.
+    AfXdp {
+        /// The kernel's name of it.
+        interface: String,
+    },
     /// A kernel interface that the gateway makes. Functional, not fast.
     Tap {
         /// The kernel's name of it.
@@ -82,14 +87,25 @@ pub enum Kind {
 
 impl Kind {
     /// The kinds as the node file writes them.
-    pub const NAMES: [&str; 9] =
-        ["pci", "af_packet", "tap", "memif", "vhost-user", "virtio-user", "ring", "pcap", "null"];
+    pub const NAMES: [&str; 10] = [
+        "pci",
+        "af_packet",
+        "af_xdp",
+        "tap",
+        "memif",
+        "vhost-user",
+        "virtio-user",
+        "ring",
+        "pcap",
+        "null",
+    ];
 
     /// The kind as the node file writes it.
     pub const fn as_str(&self) -> &'static str {
         match self {
             Self::Pci(_) => "pci",
             Self::AfPacket { .. } => "af_packet",
+            Self::AfXdp { .. } => "af_xdp",
             Self::Tap { .. } => "tap",
             Self::Memif { .. } => "memif",
             Self::VhostUser { .. } => "vhost-user",
@@ -102,14 +118,18 @@ impl Kind {
 
     /// Whether its device takes one of DPDK's few port numbers.
     pub const fn is_ethdev(&self) -> bool {
-        !matches!(self, Self::VhostUser { .. } | Self::AfPacket { .. })
+        !matches!(self, Self::VhostUser { .. } | Self::AfPacket { .. } | Self::AfXdp { .. })
     }
 
-    /// Whether this kind can be fast: frames do not pass the kernel.
+    /// Whether this kind can be fast: frames do not pass the kernel's network stack.
     pub const fn is_fast(&self) -> bool {
         matches!(
             self,
-            Self::Pci(_) | Self::Memif { .. } | Self::VhostUser { .. } | Self::VirtioUser { .. }
+            Self::Pci(_)
+                | Self::AfXdp { .. }
+                | Self::Memif { .. }
+                | Self::VhostUser { .. }
+                | Self::VirtioUser { .. }
         )
     }
 }
@@ -284,6 +304,8 @@ const MIN_MTU: u32 = 68;
 const DEFAULT_MTU: u16 = 1500;
 /// DPDK's tap driver blocks on longer frames.
 const MAX_TAP_MTU: u16 = 1500;
+/// An XDP frame lies in one page, of which the kernel's drivers leave it about three quarters.
+const MAX_XDP_MTU: u16 = 3000;
 
 pub(super) fn read(
     fields: &Fields<'_, '_>,
@@ -308,6 +330,7 @@ pub(super) fn read(
     let read = match known.unwrap_or(kind.value) {
         "pci" => section.pci(),
         "af_packet" => section.af_packet(),
+        "af_xdp" => section.af_xdp(),
         "tap" => section.tap(),
         "memif" => section.memif(),
         "vhost-user" => section.vhost_user(),
@@ -326,11 +349,16 @@ pub(super) fn read(
     };
     let nic = if known == Some("pci") { super::nic::read(fields) } else { NicSettings::default() };
     fields.refuse_the_rest();
-    if let (Some(Kind::Tap { .. }), Some(asked)) = (&read, asked)
-        && mtu > MAX_TAP_MTU
+    let limit = match read {
+        Some(Kind::Tap { .. }) => Some((MAX_TAP_MTU, "a tap", "\"af_packet\" on a veth")),
+        Some(Kind::AfXdp { .. }) => Some((MAX_XDP_MTU, "af_xdp", "\"pci\" or \"af_packet\"")),
+        _ => None,
+    };
+    if let (Some((most, what, other)), Some(asked)) = (limit, asked)
+        && mtu > most
     {
-        let message = format!("interfaces.{name}.mtu: {mtu} is more than a tap carries");
-        let help = format!("write {MAX_TAP_MTU} or less, or use kind = \"af_packet\" on a veth");
+        let message = format!("interfaces.{name}.mtu: {mtu} is more than {what} carries");
+        let help = format!("write {most} or less, or use kind = {other}");
         fields.error(asked.span, message, help);
     }
     read.map(|kind| Interface { name, mtu, kind, nic })
@@ -432,6 +460,10 @@ impl Section<'_, '_, '_> {
 
     fn af_packet(&mut self) -> Option<Kind> {
         self.kernel_interface().map(|interface| Kind::AfPacket { interface })
+    }
+
+    fn af_xdp(&mut self) -> Option<Kind> {
+        self.kernel_interface().map(|interface| Kind::AfXdp { interface })
     }
 
     fn tap(&mut self) -> Option<Kind> {

@@ -326,7 +326,7 @@ fn an_unknown_key_is_refused_with_the_nearest_known_one() {
 
 #[test]
 fn a_kind_must_be_given_and_known() {
-    const KINDS: &str = "write kind = with one of: pci, af_packet, tap, memif, vhost-user, virtio-user, ring, pcap, null";
+    const KINDS: &str = "write kind = with one of: pci, af_packet, af_xdp, tap, memif, vhost-user, virtio-user, ring, pcap, null";
     refused("[interfaces.a]", &[&format!("1:13 interfaces.a has no kind; {KINDS}")]);
     refused(
         "[interfaces.a]\nkind = 1",

@@ -148,6 +148,11 @@ pub enum PlannedDevice {
         /// The kernel's name of it.
         interface: String,
     },
+    /// A kernel interface through XDP sockets.
+    AfXdp {
+        /// The kernel's name of it.
+        interface: String,
+    },
     /// A kernel interface to be made.
     Tap {
         /// The kernel's name of it.
@@ -197,6 +202,7 @@ impl PlannedDevice {
         Some(match kind.clone() {
             Kind::Pci(_) => return None,
             Kind::AfPacket { interface } => Self::AfPacket { interface },
+            Kind::AfXdp { interface } => Self::AfXdp { interface },
             Kind::Tap { interface } => Self::Tap { interface },
             Kind::Memif { role, socket, id } => Self::Memif { role, socket, id },
             Kind::VhostUser { role, socket, access, tso } => {
@@ -222,7 +228,9 @@ impl PlannedDevice {
     /// The kernel's name of the interface, when the kernel has it too.
     pub fn kernel_name(&self) -> Option<&str> {
         match self {
-            Self::AfPacket { interface } | Self::Tap { interface } => Some(interface),
+            Self::AfPacket { interface } | Self::AfXdp { interface } | Self::Tap { interface } => {
+                Some(interface)
+            }
             Self::Pci { kernel, .. } => kernel.as_deref(),
             Self::Memif { .. }
             | Self::VhostUser { .. }
@@ -239,7 +247,7 @@ impl PlannedDevice {
             Self::AfPacket { .. } | Self::Ring | Self::Pcap { .. } | Self::VhostUser { .. } => 1,
             Self::Tap { .. } => 16,
             Self::Memif { .. } | Self::VirtioUser { .. } => 128,
-            Self::Pci { .. } | Self::Null => 1024,
+            Self::Pci { .. } | Self::AfXdp { .. } | Self::Null => 1024,
         }
     }
 
@@ -258,7 +266,7 @@ impl PlannedDevice {
             // The vhost library's copy of the rings of a VM with a few queues.
             Self::VhostUser { .. } => 128 << 10,
             // Its ring and its staging area are not in DPDK's memory.
-            Self::AfPacket { .. } => 0,
+            Self::AfPacket { .. } | Self::AfXdp { .. } => 0,
             Self::VirtioUser { .. }
             | Self::Memif { .. }
             | Self::Ring
@@ -274,7 +282,11 @@ impl PlannedDevice {
             Self::VhostUser { .. } | Self::VirtioUser { .. } => (256, 256),
             // The kernel has the queue: the driver reads each frame into its first descriptor.
             Self::Tap { .. } => (32, 32),
-            Self::AfPacket { .. } | Self::Ring | Self::Pcap { .. } | Self::Null => (512, 512),
+            Self::AfPacket { .. }
+            | Self::AfXdp { .. }
+            | Self::Ring
+            | Self::Pcap { .. }
+            | Self::Null => (512, 512),
         }
     }
 }

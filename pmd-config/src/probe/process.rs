@@ -27,6 +27,8 @@ pub enum Capability {
     SysRawio = 17,
     /// Read physical addresses.
     SysAdmin = 21,
+    /// Load an XDP program.
+    Bpf = 39,
 }
 
 impl Capability {
@@ -38,6 +40,7 @@ impl Capability {
             Self::IpcLock => "CAP_IPC_LOCK",
             Self::SysRawio => "CAP_SYS_RAWIO",
             Self::SysAdmin => "CAP_SYS_ADMIN",
+            Self::Bpf => "CAP_BPF",
         }
     }
 

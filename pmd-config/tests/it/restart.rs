@@ -9,8 +9,9 @@ use std::process::{Command, Stdio};
 
 use pmd_config::instance::{InstanceLock, file_prefix};
 use pmd_config::probe::Environment;
+use rte_rs::KernelLink;
 
-use crate::support::{enter_new_netns, node, start};
+use crate::support::{cross, enter_new_netns, frame, ip, node, start};
 
 /// Set for the process that is to be killed: the folder it works in.
 const VICTIM: &str = "SLUICE_TEST_VICTIM";
@@ -19,6 +20,8 @@ fn sections(folder: &Path) -> String {
     let folder = folder.display();
     format!(
         "[interfaces.vm1]\nkind = \"tap\"\n\
+         [interfaces.x0]\nkind = \"af_xdp\"\n\
+         [interfaces.x1]\nkind = \"af_xdp\"\n\
          [interfaces.m]\nkind = \"memif\"\nsocket = \"{folder}/m.sock\"\n\
          [interfaces.v]\nkind = \"vhost-user\"\nsocket = \"{folder}/v.sock\"\n"
     )
@@ -36,6 +39,9 @@ fn a_killed_daemon_does_not_keep_the_next_one_from_starting() {
         }
     }
     enter_new_netns();
+    ip("link add x0 type veth peer name x1");
+    let x0 = KernelLink::named("x0").unwrap();
+    let found = x0.settings().unwrap();
     let folder = tempfile::tempdir().unwrap();
     let mut victim = Command::new(env::current_exe().unwrap())
         .args(["--exact", "restart::a_killed_daemon_does_not_keep_the_next_one_from_starting"])
@@ -62,11 +68,16 @@ fn a_killed_daemon_does_not_keep_the_next_one_from_starting() {
     assert!(folder.path().join("m.sock").exists(), "the victim left its sockets");
     assert!(folder.path().join("v.sock").exists(), "the victim left its sockets");
 
-    let started = start(&node);
+    let mut started = start(&node);
 
     let removed: Vec<_> = started.removed.iter().filter_map(|path| path.file_name()).collect();
     assert_eq!(removed, ["m.sock", "v.sock"]);
-    assert_eq!(started.running.interfaces.len(), 3);
+    assert_eq!(started.running.interfaces.len(), 5);
+    let at = |name| node.interfaces.iter().position(|one| one.name.as_str() == name).unwrap();
+    cross(&mut started.running, at("x0"), at("x1"), &frame(1, 60));
+    assert_eq!(x0.tag_stripping(), Ok([false; 2]));
+    drop(started);
+    assert_eq!((x0.settings(), x0.tag_stripping()), (Ok(found), Ok([true; 2])));
 }
 
 #[test]

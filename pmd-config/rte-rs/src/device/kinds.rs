@@ -28,8 +28,8 @@ impl Device {
         if let Some(vhost) = spec.vhost() {
             return Ok(Self(Kind::Vhost(Box::new(VhostDevice::new(spec.name(), vhost.clone())))));
         }
-        if *spec.backing() == Backing::Opened {
-            return Ok(Self(Kind::Packet(PacketDevice::plug(spec.name())?)));
+        if let Backing::Opened(family) = *spec.backing() {
+            return Ok(Self(Kind::Packet(PacketDevice::plug(spec.name(), family)?)));
         }
         Ok(Self(Kind::Ethdev(Ethdev::plug(eal, spec)?)))
     }

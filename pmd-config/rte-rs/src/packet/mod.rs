@@ -1,4 +1,4 @@
-//! An existing kernel interface, through a packet socket.
+//! An existing kernel interface, through a packet socket or through [XDP sockets](xdp).
 //!
 //! DPDK's `net_af_packet` is not used. It passes on unfinished checksums, cuts super-frames off,
 //! gives every outer tag the TPID 0x8100 and has the kernel join IP fragments. This device is no
@@ -11,6 +11,7 @@ mod doorbell;
 mod receive;
 mod send;
 mod socket;
+pub(crate) mod xdp;
 
 pub(crate) use receive::Receiver;
 pub(crate) use send::Sender;
@@ -26,19 +27,26 @@ use socket::Socket;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::Relaxed;
 use std::sync::atomic::{AtomicBool, AtomicU64};
+use xdp::Xdp;
 
-/// What the API reports as the driver.
-const DRIVER: &str = "net_af_packet";
 /// Bytes of a tag.
 const TAG: u32 = 4;
 /// What the kernel lets a frame have beside the MTU: its header, and one tag if that is 802.1Q's.
 const HEADER_AND_TAG: u32 = 14 + TAG;
+
+/// How frames get to and from the interface.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Family {
+    Packet,
+    Xdp,
+}
 
 /// The device, for the thread that controls it.
 #[derive(Debug)]
 pub(crate) struct PacketDevice {
     name: String,
     kernel: KernelInterface,
+    family: Family,
     /// While it is started.
     open: Option<Arc<Open>>,
     /// The link is down at our wish.
@@ -49,6 +57,7 @@ pub(crate) struct PacketDevice {
 #[derive(Debug)]
 struct Open {
     socket: Socket,
+    xdp: Option<Xdp>,
     frame_octets_max: u32,
     is_promiscuous: AtomicBool,
     counters: Counters,
@@ -71,10 +80,10 @@ fn add(counter: &AtomicU64, amount: usize) {
 
 impl PacketDevice {
     /// Finds the kernel interface, and changes nothing yet.
-    pub(crate) fn plug(interface: &str) -> Result<Self, DeviceError> {
+    pub(crate) fn plug(interface: &str, family: Family) -> Result<Self, DeviceError> {
         let kernel = KernelInterface::named(interface)?;
         let is_held_down = AtomicBool::new(false);
-        Ok(Self { name: interface.to_owned(), kernel, open: None, is_held_down })
+        Ok(Self { name: interface.to_owned(), kernel, family, open: None, is_held_down })
     }
 
     pub(crate) fn start(
@@ -91,15 +100,26 @@ impl PacketDevice {
             return Err(DeviceError::DataRoom { device, mtu, needed, room });
         }
         let socket = Socket::open().map_err(self.refusal("open a packet socket for"))?;
-        let doorbell = Doorbell::attach(&socket).map_err(self.refusal("map the ring of"))?;
         let kernel_mtu = self.raise_mtu(mtu.into()).map_err(|errno| match errno.get() {
             libc::EPERM => self.refusal("raise the MTU of")(errno),
             _ => DeviceError::Mtu { device, mtu, errno },
         })?;
-        socket.bind(self.kernel.index()).map_err(self.refusal("bind a packet socket to"))?;
+        let frame_octets_max = kernel_mtu + HEADER_AND_TAG;
+        let (doorbell, xdp, protocol) = match self.family {
+            Family::Packet => {
+                let doorbell =
+                    Doorbell::attach(&socket).map_err(self.refusal("map the ring of"))?;
+                (Some(doorbell), None, libc::ETH_P_ALL)
+            }
+            Family::Xdp => (None, Some(Xdp::attach(self, frame_octets_max)?), 0),
+        };
+        socket
+            .bind(self.kernel.index(), protocol)
+            .map_err(self.refusal("bind a packet socket to"))?;
         let open = Arc::new(Open {
             socket,
-            frame_octets_max: kernel_mtu + HEADER_AND_TAG,
+            xdp,
+            frame_octets_max,
             is_promiscuous: AtomicBool::new(false),
             counters: Counters::default(),
         });
@@ -107,9 +127,12 @@ impl PacketDevice {
         // Last, since the far end sends as soon as it has a carrier.
         self.set_link_up()?;
         self.open = Some(Arc::clone(&open));
-        let receiver = Receiver::new(doorbell, Arc::clone(&open), pool.clone());
+        if let Some(xdp) = &open.xdp {
+            return Ok(xdp.queues(config.queues, &open, pool));
+        }
+        let receiver = doorbell.map(|bell| Receiver::new(bell, Arc::clone(&open), pool.clone()));
         Ok(Queues {
-            receive: vec![RxQueue::of_socket(receiver)],
+            receive: receiver.into_iter().map(RxQueue::of_socket).collect(),
             transmit: vec![TxQueue::of_socket(Sender(open))],
         })
     }
@@ -132,12 +155,17 @@ impl PacketDevice {
     }
 
     pub(crate) fn info(&self) -> DeviceInfo {
+        let driver = match self.family {
+            Family::Packet => "net_af_packet",
+            Family::Xdp => "net_af_xdp",
+        };
+        let xdp = self.open.as_ref().and_then(|open| open.xdp.as_ref());
         DeviceInfo {
             id: None,
             name: self.name.clone(),
-            driver: DRIVER.to_owned(),
+            driver: driver.to_owned(),
             mac: self.kernel.mac().unwrap_or_default(),
-            queues_max: 1,
+            queues_max: xdp.map_or(1, Xdp::queues_max),
             numa_node: None,
         }
     }
@@ -165,14 +193,15 @@ impl PacketDevice {
     }
 
     pub(crate) fn statistics(&self) -> Statistics {
-        let Some(Open { socket, counters, .. }) = self.open.as_deref() else {
+        let Some(Open { socket, xdp, counters, .. }) = self.open.as_deref() else {
             return Statistics::default();
         };
         counters.missed_frames.fetch_add(socket.take_drops().into(), Relaxed);
         Statistics {
             received_frames: counters.received_frames.load(Relaxed),
             received_octets: counters.received_octets.load(Relaxed),
-            missed_frames: counters.missed_frames.load(Relaxed),
+            missed_frames: counters.missed_frames.load(Relaxed)
+                + xdp.as_ref().map_or(0, Xdp::drops),
             receive_errors: counters.receive_errors.load(Relaxed),
             // Frames wait for buffers, and are missed when the socket overflows.
             no_buffer: 0,

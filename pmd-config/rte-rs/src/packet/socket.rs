@@ -13,7 +13,7 @@ use std::os::fd::{AsRawFd, FromRawFd, OwnedFd, RawFd};
 /// Bytes that may wait in each direction. The kernel doubles this for its own bookkeeping.
 const BUFFER: c_int = 2 << 20;
 
-/// A packet socket. Every message on it is a virtio header and a frame.
+/// A raw socket. Every message on a packet socket is a virtio header and a frame.
 #[derive(Debug)]
 pub(super) struct Socket(OwnedFd);
 
@@ -47,7 +47,7 @@ impl Control {
 ///
 /// # Safety
 /// Zeroes, and whatever the kernel writes over them, are a valid value.
-unsafe trait Plain: Sized {
+pub(super) unsafe trait Plain: Sized {
     fn zeroed() -> Self {
         // SAFETY: as the trait demands.
         unsafe { MaybeUninit::zeroed().assume_init() }
@@ -64,24 +64,32 @@ unsafe impl Plain for mmsghdr {}
 unsafe impl Plain for libc::sockaddr_ll {}
 // SAFETY: integers.
 unsafe impl Plain for libc::tpacket_stats {}
+// SAFETY: integers.
+unsafe impl Plain for libc::xdp_mmap_offsets {}
+// SAFETY: integers.
+unsafe impl Plain for libc::xdp_statistics {}
 
-fn check(code: c_int) -> Result<usize, Errno> {
+pub(super) fn check(code: c_int) -> Result<usize, Errno> {
     usize::try_from(code).map_err(|_| Errno::last_os_error())
 }
 
-fn length_of<T>() -> socklen_t {
+pub(super) fn length_of<T>() -> socklen_t {
     socklen_t::try_from(size_of::<T>()).unwrap_or(0)
 }
 
 impl Socket {
-    /// A socket that hears nothing until it is [bound](Self::bind).
-    pub(super) fn open() -> Result<Self, Errno> {
+    pub(super) fn of_family(family: c_int) -> Result<Self, Errno> {
         let kind = libc::SOCK_RAW | libc::SOCK_CLOEXEC | libc::SOCK_NONBLOCK;
         // SAFETY: takes integers.
-        let raw = unsafe { libc::socket(libc::AF_PACKET, kind, 0) };
+        let raw = unsafe { libc::socket(family, kind, 0) };
         check(raw)?;
         // SAFETY: the socket was opened above and belongs to nobody else.
-        let socket = Self(unsafe { OwnedFd::from_raw_fd(raw) });
+        Ok(Self(unsafe { OwnedFd::from_raw_fd(raw) }))
+    }
+
+    /// A packet socket that hears nothing until it is [bound](Self::bind).
+    pub(super) fn open() -> Result<Self, Errno> {
+        let socket = Self::of_family(libc::AF_PACKET)?;
         for option in [
             libc::PACKET_VNET_HDR,
             libc::PACKET_AUXDATA,
@@ -111,7 +119,7 @@ impl Socket {
             .map(drop)
     }
 
-    fn get<T: Plain>(&self, level: c_int, option: c_int) -> Result<T, Errno> {
+    pub(super) fn get<T: Plain>(&self, level: c_int, option: c_int) -> Result<T, Errno> {
         let (mut value, mut length) = (T::zeroed(), length_of::<T>());
         let place = (&raw mut value).cast();
         // SAFETY: the socket is open, and the kernel writes no more than one `T`, which is plain.
@@ -119,12 +127,12 @@ impl Socket {
         Ok(value)
     }
 
-    /// Receives every frame of the interface with this index from now on.
-    pub(super) fn bind(&self, index: u32) -> Result<(), Errno> {
-        #[expect(clippy::cast_possible_truncation, reason = "17 and 3")]
+    /// Receives the frames of `protocol` from the interface with this index; 0 is no frame.
+    pub(super) fn bind(&self, index: u32, protocol: c_int) -> Result<(), Errno> {
+        #[expect(clippy::cast_possible_truncation, reason = "both have 16 bits")]
         let address = libc::sockaddr_ll {
             sll_family: libc::AF_PACKET as u16,
-            sll_protocol: (libc::ETH_P_ALL as u16).to_be(),
+            sll_protocol: (protocol.cast_unsigned() as u16).to_be(),
             sll_ifindex: index.cast_signed(),
             ..Plain::zeroed()
         };

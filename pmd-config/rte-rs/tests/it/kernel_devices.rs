@@ -42,7 +42,7 @@ fn a_service_tag_keeps_its_tpid() {
 
 /// Sends `frames` in one burst, which has to be taken whole.
 #[track_caller]
-fn send(world: &World, by: &mut Port, frames: &[Vec<u8>]) {
+pub(crate) fn send(world: &World, by: &mut Port, frames: &[Vec<u8>]) {
     let mut burst: ArrayVec<Mbuf, BURST> =
         frames.iter().map(|frame| world.pool.frame(frame).unwrap()).collect();
     assert_eq!(by.tx.transmit(&mut burst), frames.len());
@@ -50,7 +50,7 @@ fn send(world: &World, by: &mut Port, frames: &[Vec<u8>]) {
 
 /// Receives until `sent` frames are accounted for, and returns those that were not missed.
 #[track_caller]
-fn account_for(port: &mut Port, sent: u64) -> Vec<Vec<u8>> {
+pub(crate) fn account_for(port: &mut Port, sent: u64) -> Vec<Vec<u8>> {
     let (mut received, deadline) = (Vec::new(), Instant::now() + PATIENCE);
     loop {
         let mut burst: ArrayVec<Mbuf, BURST> = ArrayVec::new();

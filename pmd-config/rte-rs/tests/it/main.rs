@@ -16,3 +16,4 @@ mod shared_memory;
 mod software_devices;
 mod support;
 mod vhost;
+mod xdp;

@@ -1,0 +1,106 @@
+//! XDP sockets in the place of the packet socket, which then only holds promiscuous mode.
+//!
+//! DPDK's `net_af_xdp` is not used. It can wait for a second in a receive burst, loses the buffers
+//! in its rings when it is closed, and leaves its program on the interface when the process dies.
+
+mod channel;
+mod program;
+mod queue;
+
+pub(crate) use queue::{Receiver, Sender};
+
+use super::{Open, PacketDevice};
+use crate::device::{DeviceError, Queues};
+use crate::errno::Errno;
+use crate::mempool::Mempool;
+use crate::queue::{RxQueue, TxQueue};
+use channel::Channel;
+use program::Program;
+use std::os::fd::OwnedFd;
+use std::sync::Arc;
+
+/// The program on an interface, and a socket for each of its receive queues.
+#[derive(Debug)]
+pub(super) struct Xdp {
+    _attachment: OwnedFd,
+    channels: Vec<Arc<Channel>>,
+    /// How many of them can send.
+    senders: u16,
+}
+
+impl Xdp {
+    /// Takes all frames of the device's interface from the kernel, and sets the interface up.
+    pub(super) fn attach(device: &PacketDevice, frame_len_max: u32) -> Result<Self, DeviceError> {
+        let refusal = |step, otherwise| {
+            move |errno| {
+                let remedy = remedy(errno).unwrap_or(otherwise);
+                DeviceError::Kernel { step, interface: device.name.clone(), errno, remedy }
+            }
+        };
+        let (kernel, other_kind) = (&device.kernel, "use kind = \"af_packet\"");
+        let (queues, senders) = kernel.channels();
+        let program =
+            Program::load(queues).map_err(refusal("load an XDP program for", other_kind))?;
+        let attachment = program.attach(kernel.index()).map_err(refusal(
+            "attach an XDP program to",
+            "lower its MTU (on a veth, at both ends), turn LRO off, or leave it fewer queues with \
+             `ethtool -L`; the kernel's log may say which. Linux 5.9 is the first that can",
+        ))?;
+        // A socket is not told of a tag that the NIC has taken off.
+        kernel
+            .set_tag_stripping([false; 2])
+            .map_err(refusal("turn off VLAN stripping on", other_kind))?;
+        // Drivers give a socket direct access only to a queue that runs.
+        device.set_link_up()?;
+        let open = |queue| {
+            let channel = Channel::open(kernel.index(), queue, frame_len_max)?;
+            program.direct(queue, channel.socket.as_raw()).map(|()| Arc::new(channel))
+        };
+        let channels: Result<_, _> = (0..queues).map(open).collect();
+        let channels = channels.map_err(refusal("open an XDP socket on", other_kind))?;
+        Ok(Self {
+            _attachment: attachment,
+            channels,
+            senders: u16::try_from(senders).unwrap_or(u16::MAX),
+        })
+    }
+
+    /// At most `wanted` pairs, among which the sockets are shared out. Called once.
+    pub(super) fn queues(&self, wanted: u16, open: &Arc<Open>, pool: &Mempool) -> Queues {
+        let pairs = wanted.clamp(1, self.senders);
+        let pair = |(index, channel): (u16, &Arc<Channel>)| {
+            let channels =
+                self.channels.iter().skip(index.into()).step_by(pairs.into()).cloned().collect();
+            let receiver = Receiver { index, channels, open: Arc::clone(open), pool: pool.clone() };
+            let sender = Sender::new(index, Arc::clone(channel), Arc::clone(open));
+            (RxQueue::of_xdp(receiver), TxQueue::of_xdp(sender))
+        };
+        let (receive, transmit) = (0..pairs).zip(&self.channels).map(pair).unzip();
+        Queues { receive, transmit }
+    }
+
+    pub(super) const fn queues_max(&self) -> u16 {
+        self.senders
+    }
+
+    pub(super) fn drops(&self) -> u64 {
+        self.channels.iter().map(|channel| channel.drops()).sum()
+    }
+}
+
+fn remedy(errno: Errno) -> Option<&'static str> {
+    Some(match errno.get() {
+        libc::EPERM | libc::EAFNOSUPPORT => {
+            "grant CAP_BPF, and under systemd add SystemCallFilter=bpf and \
+             RestrictAddressFamilies=AF_XDP with `systemctl edit sluiced`"
+        }
+        libc::EBUSY | libc::EEXIST => {
+            "another XDP program or socket has it: stop its owner, or run `ip link set NAME xdp off`"
+        }
+        libc::ENOBUFS => {
+            "each of its queues locks up to 8 MiB: raise the limit (LimitMEMLOCK= in the service \
+             unit, or `ulimit -l`), or leave it fewer queues with `ethtool -L`"
+        }
+        _ => return None,
+    })
+}
