@@ -7,6 +7,7 @@
 #ifndef SLUICE_SHIM_H
 #define SLUICE_SHIM_H
 
+#include <stddef.h>
 #include <stdint.h>
 
 struct rte_mbuf;
@@ -14,6 +15,16 @@ struct rte_mempool;
 
 /* rte_pktmbuf_alloc_bulk: all `count` mbufs (returns 0) or none (a negative errno). */
 int sluice_mbuf_alloc_bulk(struct rte_mempool *pool, struct rte_mbuf **mbufs, unsigned int count);
+
+/* rte_mempool_get_bulk and rte_mempool_put_bulk, which do not touch the objects. */
+int sluice_mempool_get(struct rte_mempool *pool, void **objects, unsigned int count);
+void sluice_mempool_put(struct rte_mempool *pool, void *const *objects, unsigned int count);
+
+/*
+ * The file that holds all of a pool, or -1. `base` is where the file's start is mapped, and `len`
+ * the end of the pool's last page in it.
+ */
+int sluice_mempool_file(const struct rte_mempool *pool, uintptr_t *base, size_t *len);
 
 /* rte_errno of the calling thread. */
 int sluice_rte_errno(void);

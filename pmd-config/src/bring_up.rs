@@ -125,15 +125,10 @@ pub struct RunningDevice {
 enum Handle {
     /// Closed when dropped.
     Closing(Device),
-    /// Closed by [`RunningDevice::close`] only. When it is dropped, the end of the process closes it and its socket,
-    /// which bears no file afterwards.
-    /// That spares a stopping process the wait for DPDK's interrupt thread, on which these drivers are closed.
-    Leaving(ManuallyDrop<Device>, SocketFile),
+    /// Closed by [`RunningDevice::close`] only. When it is dropped, the end of the process closes it.
+    /// That spares a stopping process the wait for DPDK's interrupt thread, on which virtio-user is closed.
+    Leaving(ManuallyDrop<Device>),
 }
-
-/// The file of a socket that this process listens on, if it does. It is removed when this is dropped.
-#[derive(Debug)]
-struct SocketFile(Option<PathBuf>);
 
 impl RunningDevice {
     fn new(
@@ -143,14 +138,9 @@ impl RunningDevice {
         claim: Option<Claim>,
     ) -> Self {
         let handle = match planned {
-            PlannedDevice::Memif { role, socket, .. } => Handle::Leaving(
-                ManuallyDrop::new(device),
-                SocketFile((*role == Role::Server).then(|| socket.clone())),
-            ),
-            PlannedDevice::VirtioUser { .. } => {
-                Handle::Leaving(ManuallyDrop::new(device), SocketFile(None))
-            }
-            PlannedDevice::Pci { .. }
+            PlannedDevice::VirtioUser { .. } => Handle::Leaving(ManuallyDrop::new(device)),
+            PlannedDevice::Memif { .. }
+            | PlannedDevice::Pci { .. }
             | PlannedDevice::AfPacket { .. }
             | PlannedDevice::AfXdp { .. }
             | PlannedDevice::Tap { .. }
@@ -183,11 +173,7 @@ impl RunningDevice {
     pub fn close(self) {
         match self.handle {
             Handle::Closing(device) => drop(device),
-            Handle::Leaving(device, mut file) => {
-                // The driver removes it with the last memif on that socket.
-                file.0 = None;
-                drop(ManuallyDrop::into_inner(device));
-            }
+            Handle::Leaving(device) => drop(ManuallyDrop::into_inner(device)),
         }
     }
 }
@@ -198,16 +184,7 @@ impl Deref for RunningDevice {
     fn deref(&self) -> &Device {
         match &self.handle {
             Handle::Closing(device) => device,
-            Handle::Leaving(device, _) => device,
-        }
-    }
-}
-
-impl Drop for SocketFile {
-    fn drop(&mut self) {
-        if let Some(socket) = &self.0 {
-            // Nobody can connect any more; should this fail, the next start removes it.
-            let _ = std::fs::remove_file(socket);
+            Handle::Leaving(device) => device,
         }
     }
 }
@@ -435,7 +412,10 @@ fn device_spec(interface: &PlannedInterface, index: usize) -> Result<DeviceSpec,
         PlannedDevice::AfPacket { interface } => DeviceSpec::af_packet(interface),
         PlannedDevice::AfXdp { interface } => DeviceSpec::af_xdp(interface),
         PlannedDevice::Tap { interface } => DeviceSpec::tap(&name, interface, MacSource::Random),
-        PlannedDevice::Memif { role: side, socket, id } => {
+        PlannedDevice::Memif { socket, id, zero_copy: true, .. } => {
+            DeviceSpec::memif_zero_copy(&name, socket, *id)
+        }
+        PlannedDevice::Memif { role: side, socket, id, zero_copy: false } => {
             DeviceSpec::memif(&name, socket, *id, role(*side), mtu)
         }
         PlannedDevice::VhostUser { role: side, socket, access, tso } => {

@@ -1,8 +1,7 @@
 //! Runs a call on DPDK's interrupt thread.
 //!
-//! `net_memif` frees its memory when the device is stopped or closed and, on the interrupt thread, when the peer leaves.
-//! No lock is between the two, so they must not run at once. Likewise `net_virtio_user` closes a socket that the interrupt
-//! thread still watches. DPDK runs alarms on that same thread.
+//! `net_virtio_user` closes a socket that the interrupt thread still watches, with no lock between the two. DPDK runs
+//! alarms on that same thread.
 
 use std::ffi::{c_int, c_void};
 use std::sync::mpsc;

@@ -1,5 +1,6 @@
 //! What device to plug: the bus, the name and the arguments that its driver reads.
 
+use crate::memif::driver::MemifSpec;
 use crate::mempool::FRAME_OVERHEAD;
 use crate::nic::NicSettings;
 use crate::packet::Family;
@@ -70,8 +71,7 @@ pub struct DeviceSpec {
     arguments: String,
     vhost: Option<VhostSpec>,
     backing: Backing,
-    /// The driver says that it takes 1518 octets and takes more.
-    understates_mtu: bool,
+    memif: Option<MemifSpec>,
     nic: Option<NicSettings>,
 }
 
@@ -107,6 +107,8 @@ fn checked_path<'a>(
 /// The length of a memif ring, as a power of two. Every buffer of a ring has its turn, however few are in use:
 /// the more there are, the less of them do caches and page tables hold.
 const MEMIF_RING: u8 = 9;
+/// The same with zero copy, where the buffers are on hugepages.
+const MEMIF_ZERO_COPY_RING: u8 = 10;
 
 /// The length of a memif buffer for frames of this MTU with two tags: an odd number of cache lines. Of a short
 /// frame only the first line is touched, and those of buffers whose lengths are powers of two would share
@@ -127,7 +129,7 @@ impl DeviceSpec {
             arguments,
             vhost: None,
             backing: Backing::None,
-            understates_mtu: false,
+            memif: None,
         })
     }
 
@@ -167,17 +169,25 @@ impl DeviceSpec {
         role: Role,
         mtu: u16,
     ) -> Result<Self, InvalidSpec> {
-        let socket = checked_path("socket", socket, SOCKET_PATH_MAX)?;
-        let role = match role {
-            Role::Server => "server",
-            Role::Client => "client",
-        };
-        let buffer = memif_buffer(mtu);
-        // In the file system, not abstract: so that permissions apply and namespaces do not.
-        let arguments = format!(
-            "role={role},id={id},socket={socket},socket-abstract=no,bsize={buffer},rsize={MEMIF_RING}"
-        );
-        Ok(Self { understates_mtu: true, ..Self::vdev("net_memif", name, arguments)? })
+        let (socket, buffer_len) = (socket.to_owned(), Some(memif_buffer(mtu)));
+        Self::of_memif(name, MemifSpec { socket, id, role, log2_slots: MEMIF_RING, buffer_len })
+    }
+
+    /// A `memif` client that copies no frame. Its server can read and write all of DPDK's memory, and
+    /// each of its rings holds up to 1024 buffers of the pool.
+    pub fn memif_zero_copy(name: &str, socket: &Path, id: u32) -> Result<Self, InvalidSpec> {
+        let (socket, role, log2_slots) = (socket.to_owned(), Role::Client, MEMIF_ZERO_COPY_RING);
+        Self::of_memif(name, MemifSpec { socket, id, role, log2_slots, buffer_len: None })
+    }
+
+    fn of_memif(name: &str, spec: MemifSpec) -> Result<Self, InvalidSpec> {
+        let socket = checked_path("socket", &spec.socket, SOCKET_PATH_MAX)?;
+        let named = Self::vdev("net_memif", name, format!("id={},socket={socket}", spec.id))?;
+        Ok(Self { memif: Some(spec), ..named })
+    }
+
+    pub(crate) const fn memif_link(&self) -> Option<&MemifSpec> {
+        self.memif.as_ref()
     }
 
     /// The host's end of a vhost-user link: what a virtual machine's `virtio-net` attaches to.
@@ -247,7 +257,7 @@ impl DeviceSpec {
             arguments: settings.driver_args.clone(),
             vhost: None,
             backing: Backing::None,
-            understates_mtu: false,
+            memif: None,
         })
     }
 
@@ -271,19 +281,9 @@ impl DeviceSpec {
         &self.backing
     }
 
-    /// Whether the driver reports a smaller largest MTU than it can carry.
-    pub(crate) const fn understates_mtu(&self) -> bool {
-        self.understates_mtu
-    }
-
-    /// Whether the driver unmaps the peer's memory without regard to bursts under way.
-    pub(crate) fn unmaps_under_bursts(&self) -> bool {
-        self.name.starts_with("net_memif_")
-    }
-
     /// Whether the driver takes a connection down on the interrupt thread when the peer leaves.
     pub(crate) fn disconnects_by_itself(&self) -> bool {
-        self.unmaps_under_bursts() || self.name.starts_with("net_virtio_user")
+        self.name.starts_with("net_virtio_user")
     }
 
     /// Bus, name and arguments for DPDK.

@@ -215,6 +215,18 @@ pub enum DeviceError {
         /// What to do.
         remedy: &'static str,
     },
+    /// A memif device, which has no driver of DPDK, cannot do something.
+    #[error("cannot {step} the memif on {} ({errno}): {remedy}", .socket.display())]
+    Memif {
+        /// What was attempted.
+        step: &'static str,
+        /// Its socket.
+        socket: std::path::PathBuf,
+        /// Why.
+        errno: Errno,
+        /// What to do.
+        remedy: &'static str,
+    },
     /// It runs already.
     #[error("device {device} is already started: stop it before starting it again")]
     Started {
@@ -239,10 +251,6 @@ pub(crate) struct Lease {
 impl Lease {
     pub(crate) fn device(&self) -> EthDevId {
         self.core.id()
-    }
-
-    pub(crate) fn needs_gate(&self) -> bool {
-        self.core.spec().unmaps_under_bursts()
     }
 
     pub(crate) fn chains_frames(&self) -> bool {

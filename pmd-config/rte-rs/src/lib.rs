@@ -15,8 +15,8 @@
 //! The EAL can be started once per process, so a test binary must run each test in a process of its
 //! own: use `cargo nextest run`. Under plain `cargo test` the second test is told so.
 //!
-//! A `memif`, `vhost-user` or `virtio-user` peer shares memory with this process and the drivers
-//! believe its descriptors: such a peer is inside the trust boundary.
+//! A `memif`, `vhost-user` or `virtio-user` peer shares memory with this process, and is inside the
+//! trust boundary.
 #![expect(unsafe_code, reason = "the safe side of the border to C")]
 
 mod alarm;
@@ -27,7 +27,6 @@ pub mod direct;
 mod eal;
 mod errno;
 mod event;
-mod gate;
 mod kernel;
 mod lcore;
 mod log;

@@ -1,8 +1,8 @@
 //! Receive and transmit queues.
 
 use crate::device::Lease;
-use crate::gate::Turnstile;
 use crate::mbuf::{Mbuf, adopt, give_up};
+use crate::memif::driver as memif;
 use crate::{packet, vhost};
 use arrayvec::ArrayVec;
 use dpdk_sys::{rte_eth_fp_ops as FastPath, rte_mbuf};
@@ -20,6 +20,7 @@ pub struct RxQueue(Receive);
 #[derive(Debug)]
 enum Receive {
     Ethdev(RawQueue),
+    Memif(memif::Queue),
     Vhost(vhost::Receiver),
     Packet(Box<packet::Receiver>),
     Xdp(Box<packet::xdp::Receiver>),
@@ -32,6 +33,7 @@ pub struct TxQueue(Transmit);
 #[derive(Debug)]
 enum Transmit {
     Ethdev(RawQueue),
+    Memif(memif::Queue),
     Vhost(vhost::Sender),
     Packet(packet::Sender),
     Xdp(Box<packet::xdp::Sender>),
@@ -43,8 +45,6 @@ struct RawQueue {
     fast_path: *const FastPath,
     index: u16,
     lease: Arc<Lease>,
-    /// For drivers that unmap memory under a burst.
-    turnstile: Option<Turnstile>,
     /// The driver chains frames that fit into one buffer.
     joins_frames: bool,
     /// A second transmit queue, for control frames.
@@ -61,18 +61,8 @@ impl RawQueue {
         let table = (&raw const dpdk_sys::rte_eth_fp_ops).cast::<FastPath>();
         // SAFETY: the table has an entry for every device number that DPDK gives out.
         let fast_path = unsafe { table.add(usize::from(lease.device().0)) };
-        let turnstile = lease.needs_gate().then(Turnstile::new);
         let joins_frames = lease.chains_frames();
-        Self { fast_path, index, lease: Arc::clone(lease), turnstile, joins_frames, express: None }
-    }
-
-    /// Runs one burst of the driver, when it is safe to.
-    #[inline]
-    fn run(&self, burst: impl FnOnce() -> u16) -> u16 {
-        match &self.turnstile {
-            None => burst(),
-            Some(turnstile) => turnstile.pass(burst),
-        }
+        Self { fast_path, index, lease: Arc::clone(lease), joins_frames, express: None }
     }
 
     /// Fills `places` from the front with buffers that are the caller's then, and says how many.
@@ -93,7 +83,7 @@ impl RawQueue {
         let places = places.as_mut_ptr().cast();
         // SAFETY: the queue is set up and started, no other thread polls it (`&mut self`), and there
         // are `room` places. Receive callbacks are skipped: nothing here installs any.
-        let count = self.run(|| unsafe { function(queue, places, room) }).min(room);
+        let count = unsafe { function(queue, places, room) }.min(room);
         if count > 0 && self.joins_frames {
             // SAFETY: the driver has filled `count` places with buffers that are ours alone.
             unsafe { dpdk_sys::sluice_mbuf_join_bulk(places, count.into()) };
@@ -122,7 +112,7 @@ impl RawQueue {
         let frames = frames.as_mut_ptr();
         // SAFETY: the queue is set up and started, no other thread uses it (`&mut self`), and there
         // are `count` buffers to give away.
-        usize::from(self.run(|| unsafe { function(queue, frames, count) }).min(count))
+        usize::from(unsafe { function(queue, frames, count) }.min(count))
     }
 }
 
@@ -138,6 +128,10 @@ impl RxQueue {
         Self(Receive::Vhost(receiver))
     }
 
+    pub(crate) const fn of_memif(queue: memif::Queue) -> Self {
+        Self(Receive::Memif(queue))
+    }
+
     pub(crate) fn of_xdp(receiver: packet::xdp::Receiver) -> Self {
         Self(Receive::Xdp(Box::new(receiver)))
     }
@@ -150,6 +144,7 @@ impl RxQueue {
     pub const fn index(&self) -> u16 {
         match &self.0 {
             Receive::Ethdev(queue) => queue.index,
+            Receive::Memif(queue) => queue.index,
             Receive::Xdp(receiver) => receiver.index,
             Receive::Vhost(_) | Receive::Packet(_) => 0,
         }
@@ -175,6 +170,7 @@ impl RxQueue {
         let places = &mut raw[..burst.remaining_capacity().min(BURST)];
         let count = match &mut self.0 {
             Receive::Ethdev(queue) => queue.receive(places),
+            Receive::Memif(queue) => queue.receive(places),
             Receive::Vhost(receiver) => receiver.receive(places),
             Receive::Packet(receiver) => receiver.receive(places),
             Receive::Xdp(receiver) => receiver.receive(places),
@@ -201,6 +197,10 @@ impl TxQueue {
         Self(Transmit::Vhost(sender))
     }
 
+    pub(crate) const fn of_memif(queue: memif::Queue) -> Self {
+        Self(Transmit::Memif(queue))
+    }
+
     pub(crate) fn of_xdp(sender: packet::xdp::Sender) -> Self {
         Self(Transmit::Xdp(Box::new(sender)))
     }
@@ -213,6 +213,7 @@ impl TxQueue {
     pub const fn index(&self) -> u16 {
         match &self.0 {
             Transmit::Ethdev(queue) => queue.index,
+            Transmit::Memif(queue) => queue.index,
             Transmit::Xdp(sender) => sender.index,
             Transmit::Vhost(_) | Transmit::Packet(_) => 0,
         }
@@ -235,6 +236,7 @@ impl TxQueue {
     pub fn frame_octets_max(&self) -> u32 {
         match &self.0 {
             Transmit::Ethdev(queue) => queue.lease.frame_octets_max(),
+            Transmit::Memif(queue) => queue.frame_octets_max,
             Transmit::Vhost(sender) => sender.frame_octets_max(),
             Transmit::Packet(sender) => sender.frame_octets_max(),
             Transmit::Xdp(sender) => sender.frame_octets_max(),
@@ -282,6 +284,8 @@ impl TxQueue {
         let sent = match &mut self.0 {
             // SAFETY: the buffers were ours alone until they were given up.
             Transmit::Ethdev(queue) => unsafe { queue.transmit(raw) },
+            // SAFETY: as above.
+            Transmit::Memif(queue) => unsafe { queue.transmit(raw) },
             // SAFETY: as above.
             Transmit::Vhost(sender) => unsafe { sender.transmit(raw, flow_hash) },
             // SAFETY: as above.

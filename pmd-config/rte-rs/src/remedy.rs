@@ -60,10 +60,6 @@ const REMEDIES: &[(Phrase, &str)] = &[
         Phrase::new("librte_net_tap", "tunsetiff"),
         "the name is taken by another kind of interface, or CAP_NET_ADMIN is missing",
     ),
-    (
-        Phrase::new("librte_net_memif", "failed to setup socket"),
-        "the socket's path is in use or its folder is missing: remove a stale socket",
-    ),
     (Phrase::new("librte_net_pcap", "couldn't open"), "check that the file exists and can be read"),
     (
         Phrase::new("libc", "permission denied"),

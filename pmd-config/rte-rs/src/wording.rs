@@ -1,7 +1,7 @@
 //! The phrases of DPDK's log that this crate reacts to, and whether the DPDK in use still has them.
 //!
-//! DPDK promises nothing about its log. So each phrase names the library that prints it, and is
-//! looked for in that library's file.
+//! DPDK promises nothing about its log. So each phrase names the library that prints it, and a test
+//! looks for it in that library's file.
 
 /// A part of a line of DPDK's log. Letter case does not count, nor does what stands around it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -21,12 +21,8 @@ impl Phrase {
         octets.as_ref().windows(text.len()).any(|window| window.eq_ignore_ascii_case(text))
     }
 
-    /// What follows it in a line, where it is spelled the same.
-    pub(crate) fn rest_of(self, line: &str) -> Option<&str> {
-        line.split_once(self.text).map(|(_, rest)| rest)
-    }
-
     /// Whether its library can print it; `None` if that is not loaded or cannot be read.
+    #[cfg(test)]
     pub(crate) fn is_printed(self) -> Option<bool> {
         let maps = std::fs::read_to_string("/proc/self/maps").ok()?;
         let name = format!("/{}.so", self.library);

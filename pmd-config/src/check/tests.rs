@@ -199,6 +199,17 @@ fn the_name_of_a_kernel_interface_stays_one_word_in_advised_commands() {
 }
 
 #[test]
+fn af_xdp_on_the_way_in_is_refused() {
+    let mut fake = FakeHost::bare();
+    fake.interface("eth1", "52:54:00:00:00:01").default_route("eth1");
+    complains(
+        &fake,
+        "kind = 'af_xdp'\ninterface = 'eth1'",
+        "FAIL eth1 carries the default route, which af_xdp would cut off => use a dedicated interface, or kind = \"af_packet\"",
+    );
+}
+
+#[test]
 fn af_packet_on_the_way_in_is_warned_about() {
     let mut fake = FakeHost::bare();
     fake.interface("eth1", "52:54:00:00:00:01").default_route("eth1");

@@ -19,7 +19,7 @@ pub enum Refusal {
     /// DPDK has no port numbers for all.
     #[error(
         "interface {0}: it needs a DPDK port, and all {MAX_ETHDEVS} are taken; remove another interface \
-         that has one (vhost-user and af_packet need none)"
+         that has one (vhost-user, memif, af_packet and af_xdp need none)"
     )]
     TooManyEthdevs(ObjectName),
     /// The vhost library has no room for all sockets.
@@ -92,7 +92,8 @@ pub fn admit(plan: &Plan, wanted: &[Interface], difference: &Difference) -> Resu
         if matches!(one.kind, Kind::Pci { .. }) && plan.memory.pages == Pages::Ordinary {
             return Err(Refusal::NoHugepages(interface));
         }
-        if one.kind.is_ethdev() && !plan.has_buffers_for(&ordered[..=at]) {
+        let may_keep_buffers = one.kind.is_ethdev() || matches!(one.kind, Kind::Memif { .. });
+        if may_keep_buffers && !plan.has_buffers_for(&ordered[..=at]) {
             return Err(Refusal::NoBuffers(interface));
         }
     }

@@ -85,6 +85,8 @@ impl Allow {
             Kind::AfPacket { interface } | Kind::AfXdp { interface } | Kind::Tap { interface } => {
                 self.device(interface, requester)
             }
+            // Its peer gets at the frames of every interface.
+            Kind::Memif { zero_copy: true, .. } => Err(NotAllowed::NodeFileOnly("`zero_copy`")),
             Kind::Memif { socket, .. }
             | Kind::VhostUser { socket, .. }
             | Kind::VirtioUser { socket } => self.socket(socket, control_socket),
@@ -228,6 +230,12 @@ mod tests {
             assert_eq!(check(Requester::Root, keys), Ok(()), "{keys}");
             assert_eq!(check(Requester::Administrator, keys).is_ok(), is_listed, "{keys}");
         }
+    }
+
+    #[test]
+    fn nobody_may_show_a_peer_the_packet_buffers() {
+        let keys = "kind = 'memif', socket = '/srv/vm/m', role = 'client', zero_copy = true";
+        assert_eq!(check(Requester::Root, keys), Err(NotAllowed::NodeFileOnly("`zero_copy`")));
     }
 
     #[test]

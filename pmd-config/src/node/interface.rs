@@ -55,6 +55,8 @@ pub enum Kind {
         socket: PathBuf,
         /// Which of the connections over that socket.
         id: u32,
+        /// A client shows the server its packet buffers, and copies no frame.
+        zero_copy: bool,
     },
     /// A virtual machine's network card (the device side of virtio).
     VhostUser {
@@ -118,7 +120,13 @@ impl Kind {
 
     /// Whether its device takes one of DPDK's few port numbers.
     pub const fn is_ethdev(&self) -> bool {
-        !matches!(self, Self::VhostUser { .. } | Self::AfPacket { .. } | Self::AfXdp { .. })
+        !matches!(
+            self,
+            Self::VhostUser { .. }
+                | Self::Memif { .. }
+                | Self::AfPacket { .. }
+                | Self::AfXdp { .. }
+        )
     }
 
     /// Whether this kind can be fast: frames do not pass the kernel's network stack.
@@ -494,6 +502,13 @@ impl Section<'_, '_, '_> {
         let id = self.fields.number("id", 0..=u32::MAX);
         let bad_id = id.is_none() && self.fields.has("id");
         let socket = self.socket("/run/sluice/memif.sock");
+        let zero_copy = super::nic::switch(self.fields, "zero_copy").unwrap_or(false);
+        if zero_copy && role == Some(Role::Server) {
+            let message =
+                format!("interfaces.{}.zero_copy: a memif server always copies", self.name);
+            let help = "add role = \"client\" and make the peer the server, or remove zero_copy";
+            self.fields.error(self.fields.key_span("zero_copy"), message, help);
+        }
         let (role, At { value: socket, span }) = (role?, socket?);
         if bad_id {
             return None;
@@ -501,7 +516,7 @@ impl Section<'_, '_, '_> {
         let id = id.map_or(0, |at| at.value);
         // The two ends of one link may both be here.
         self.claim(format!("the {role} end of memif {id} on {}", socket.display()), span);
-        Some(Kind::Memif { role, socket, id })
+        Some(Kind::Memif { role, socket, id, zero_copy })
     }
 
     fn vhost_user(&mut self) -> Option<Kind> {

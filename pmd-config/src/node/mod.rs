@@ -443,7 +443,10 @@ fn read_interfaces(top: &Fields<'_, '_>, claims: &mut interface::Claims) -> Vec<
         section.error(
             span.clone(),
             format!("{} interfaces need a DPDK port: at most {MAX_ETHDEVS} can", ethdevs.len()),
-            format!("remove {}; vhost-user and af_packet need none", ethdevs.len() - MAX_ETHDEVS),
+            format!(
+                "remove {}; vhost-user, memif, af_packet and af_xdp need none",
+                ethdevs.len() - MAX_ETHDEVS
+            ),
         );
     }
     vhost::refuse_too_many(&section, &interfaces);

@@ -156,9 +156,9 @@ fn every_kind_is_read_with_its_defaults() {
         Kind::AfPacket { interface: "eth1".to_owned() }
     );
     assert_eq!(kind("kind = \"tap\""), Kind::Tap { interface: interface() });
-    let memif = Kind::Memif { role: Role::Server, socket: "/m".into(), id: 0 };
+    let memif = Kind::Memif { role: Role::Server, socket: "/m".into(), id: 0, zero_copy: false };
     assert_eq!(kind("kind = \"memif\"\nsocket = \"/m\""), memif);
-    let memif = Kind::Memif { role: Role::Client, socket: "/m".into(), id: 7 };
+    let memif = Kind::Memif { role: Role::Client, socket: "/m".into(), id: 7, zero_copy: false };
     assert_eq!(kind("kind = \"memif\"\nsocket = \"/m\"\nrole = \"client\"\nid = 7"), memif);
     let vhost = Kind::VhostUser {
         role: Role::Server,
@@ -398,6 +398,8 @@ fn what_a_kind_is_told_must_make_sense() {
         ("kind = \"memif\"\nsocket = \"/m\"\nid = -1", "4:6 interfaces.p1.id: -1 is out of range; write a whole number from 0 to 4294967295".to_owned()),
         ("kind = \"memif\"\nsocket = \"m\"", "3:10 interfaces.p1.socket: \"m\" is not an absolute path; write an absolute path such as \"/run/sluice/memif.sock\"".to_owned()),
         ("kind = \"pcap\"\nrx = \"/a\"\ntx = \"/a\"", "4:6 interfaces.p1 reads and writes the same file /a; write tx to another file".to_owned()),
+        ("kind = 'memif'\nsocket = '/m'\nzero_copy = true", "4:1 interfaces.p1.zero_copy: a memif server always copies; add role = \"client\" and make the peer the server, or remove zero_copy".to_owned()),
+        ("kind = 'af_xdp'\nmtu = 3001", "3:7 interfaces.p1.mtu: 3001 is more than af_xdp carries; write 3000 or less, or use kind = \"pci\" or \"af_packet\"".to_owned()),
         ("kind = \"null\"\nmtu = 65536", "3:7 interfaces.p1.mtu: 65536 is out of range; write a whole number from 68 to 9600".to_owned()),
         (
             "kind = \"tap\"\nmtu = 1501",
@@ -500,7 +502,7 @@ fn more_interfaces_than_dpdk_drives_are_refused() {
     refused(
         &many(34),
         &[
-            "65:13 34 interfaces need a DPDK port: at most 32 can; remove 2; vhost-user and af_packet need none",
+            "65:13 34 interfaces need a DPDK port: at most 32 can; remove 2; vhost-user, memif, af_packet and af_xdp need none",
         ],
     );
 }

@@ -166,6 +166,8 @@ pub enum PlannedDevice {
         socket: PathBuf,
         /// Which connection.
         id: u32,
+        /// A client shows the server its packet buffers, and copies no frame.
+        zero_copy: bool,
     },
     /// The device side of virtio.
     VhostUser {
@@ -204,7 +206,9 @@ impl PlannedDevice {
             Kind::AfPacket { interface } => Self::AfPacket { interface },
             Kind::AfXdp { interface } => Self::AfXdp { interface },
             Kind::Tap { interface } => Self::Tap { interface },
-            Kind::Memif { role, socket, id } => Self::Memif { role, socket, id },
+            Kind::Memif { role, socket, id, zero_copy } => {
+                Self::Memif { role, socket, id, zero_copy }
+            }
             Kind::VhostUser { role, socket, access, tso } => {
                 Self::VhostUser { role, socket, access, tso }
             }
@@ -222,7 +226,14 @@ impl PlannedDevice {
 
     /// Whether buffers of the pool wait in its rings. The other drivers copy frames.
     const fn keeps_buffers(&self) -> bool {
-        matches!(self, Self::Pci { .. } | Self::Tap { .. } | Self::VirtioUser { .. } | Self::Ring)
+        matches!(
+            self,
+            Self::Pci { .. }
+                | Self::Tap { .. }
+                | Self::VirtioUser { .. }
+                | Self::Memif { zero_copy: true, .. }
+                | Self::Ring
+        )
     }
 
     /// The kernel's name of the interface, when the kernel has it too.

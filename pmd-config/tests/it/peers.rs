@@ -79,15 +79,21 @@ fn outlives(test: &str, ours: &str, theirs: &str) {
     }
 }
 
-/// `net_memif` of DPDK 22.11 unmaps its memory on DPDK's interrupt thread when the peer is gone,
-/// while the worker may be copying into it. `rte_rs` keeps the two apart; without that, about one
-/// kill in 25 ended in a crash.
 #[test]
 fn a_memif_client_that_is_killed_again_and_again_does_no_harm() {
     outlives(
         "peers::a_memif_client_that_is_killed_again_and_again_does_no_harm",
         "[interfaces.m]\nkind = \"memif\"\nsocket = \"FOLDER/m.sock\"\n",
         "[interfaces.m]\nkind = \"memif\"\nrole = \"client\"\nsocket = \"FOLDER/m.sock\"\n",
+    );
+}
+
+#[test]
+fn a_memif_server_that_is_killed_with_our_buffers_does_no_harm() {
+    outlives(
+        "peers::a_memif_server_that_is_killed_with_our_buffers_does_no_harm",
+        "[interfaces.m]\nkind = \"memif\"\nrole = \"client\"\nzero_copy = true\nsocket = \"FOLDER/m.sock\"\n",
+        "[interfaces.m]\nkind = \"memif\"\nsocket = \"FOLDER/m.sock\"\n",
     );
 }
 

@@ -4,6 +4,7 @@ use super::{DeviceConfig, DeviceError, DeviceInfo, Ethdev, Queues};
 use crate::devargs::{Backing, DeviceSpec};
 use crate::eal::Eal;
 use crate::kernel::LinkState;
+use crate::memif::driver::MemifDevice;
 use crate::mempool::Mempool;
 use crate::nic::NicReport;
 use crate::packet::PacketDevice;
@@ -19,6 +20,7 @@ pub struct Device(Kind);
 enum Kind {
     Ethdev(Ethdev),
     Vhost(Box<VhostDevice>),
+    Memif(MemifDevice),
     Packet(PacketDevice),
 }
 
@@ -27,6 +29,9 @@ impl Device {
     pub fn plug(eal: &Eal, spec: &DeviceSpec) -> Result<Self, DeviceError> {
         if let Some(vhost) = spec.vhost() {
             return Ok(Self(Kind::Vhost(Box::new(VhostDevice::new(spec.name(), vhost.clone())))));
+        }
+        if let Some(link) = spec.memif_link() {
+            return Ok(Self(Kind::Memif(MemifDevice::new(spec.name(), link.clone()))));
         }
         if let Backing::Opened(family) = *spec.backing() {
             return Ok(Self(Kind::Packet(PacketDevice::plug(spec.name(), family)?)));
@@ -40,6 +45,7 @@ impl Device {
         match &mut self.0 {
             Kind::Ethdev(device) => device.start(config, pool),
             Kind::Vhost(device) => device.start(config, pool),
+            Kind::Memif(device) => device.start(config, pool),
             Kind::Packet(device) => device.start(config, pool),
         }
     }
@@ -49,6 +55,7 @@ impl Device {
         match &mut self.0 {
             Kind::Ethdev(device) => device.stop(),
             Kind::Vhost(device) => device.stop(),
+            Kind::Memif(device) => device.stop(),
             Kind::Packet(device) => device.stop(),
         }
     }
@@ -58,6 +65,7 @@ impl Device {
         match &self.0 {
             Kind::Ethdev(device) => device.info(),
             Kind::Vhost(device) => device.info(),
+            Kind::Memif(device) => device.info(),
             Kind::Packet(device) => device.info(),
         }
     }
@@ -66,7 +74,7 @@ impl Device {
     pub fn kernel_index(&self) -> Option<u32> {
         match &self.0 {
             Kind::Ethdev(device) => device.kernel_index(),
-            Kind::Vhost(_) => None,
+            Kind::Vhost(_) | Kind::Memif(_) => None,
             Kind::Packet(device) => Some(device.kernel_index()),
         }
     }
@@ -81,6 +89,7 @@ impl Device {
         match &self.0 {
             Kind::Ethdev(device) => device.link(),
             Kind::Vhost(device) => device.link(),
+            Kind::Memif(device) => device.link(),
             Kind::Packet(device) => device.link(),
         }
     }
@@ -93,6 +102,7 @@ impl Device {
         match &self.0 {
             Kind::Ethdev(device) => device.set_link_down(),
             Kind::Vhost(device) => Err(device.cannot("take down the link of")),
+            Kind::Memif(device) => Err(device.cannot("take down the link of")),
             Kind::Packet(device) => device.set_link_down(),
         }
     }
@@ -105,6 +115,7 @@ impl Device {
         match &self.0 {
             Kind::Ethdev(device) => device.set_link_up(),
             Kind::Vhost(device) => Err(device.cannot("bring up the link of")),
+            Kind::Memif(device) => Err(device.cannot("bring up the link of")),
             Kind::Packet(device) => device.set_link_up(),
         }
     }
@@ -114,6 +125,7 @@ impl Device {
         match &self.0 {
             Kind::Ethdev(device) => device.statistics(),
             Kind::Vhost(device) => Ok(device.statistics()),
+            Kind::Memif(device) => Ok(device.statistics()),
             Kind::Packet(device) => Ok(device.statistics()),
         }
     }
@@ -123,6 +135,7 @@ impl Device {
         match &self.0 {
             Kind::Ethdev(device) => device.extended_statistics(),
             Kind::Vhost(device) => Ok(device.extended_statistics()),
+            Kind::Memif(device) => Ok(device.extended_statistics()),
             Kind::Packet(device) => Ok(device.extended_statistics()),
         }
     }
@@ -132,6 +145,7 @@ impl Device {
         match &self.0 {
             Kind::Ethdev(device) => device.set_mac(mac),
             Kind::Vhost(device) => Err(device.cannot("set the address of")),
+            Kind::Memif(device) => Err(device.cannot("set the address of")),
             Kind::Packet(device) => device.set_mac(mac),
         }
     }
@@ -140,7 +154,7 @@ impl Device {
     pub fn set_promiscuous(&self, promiscuous: bool) -> Result<(), DeviceError> {
         match &self.0 {
             Kind::Ethdev(device) => device.set_promiscuous(promiscuous),
-            Kind::Vhost(_) => Ok(()),
+            Kind::Vhost(_) | Kind::Memif(_) => Ok(()),
             Kind::Packet(device) => device.set_promiscuous(promiscuous),
         }
     }

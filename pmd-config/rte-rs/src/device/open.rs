@@ -6,7 +6,6 @@ use crate::alarm;
 use crate::eal::Eal;
 use crate::errno::Errno;
 use crate::event;
-use crate::gate;
 use crate::kernel::{KernelInterface, LinkState};
 use crate::log;
 use crate::nic::Carrier;
@@ -78,9 +77,6 @@ impl Core {
         };
         event::listen(core.id, spec.name());
         core.nic = spec.nic().map(|settings| Nic::new(&core, settings));
-        if spec.unmaps_under_bursts() {
-            gate::check_driver();
-        }
         if *spec.backing() == Backing::Made {
             core.kernel = Some(KernelInterface::open(core.raw_info().if_index).map_err(refused)?);
             core.earlier_drops = core.tap_drops();

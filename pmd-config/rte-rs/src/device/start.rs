@@ -145,7 +145,7 @@ impl Core {
             nic.driver.mtu_with_tags(mtu, most)
         } else {
             let most = most.max(u32::from(ETHERNET_MTU));
-            let fits = u32::from(mtu) <= most || self.spec().understates_mtu();
+            let fits = u32::from(mtu) <= most;
             fits.then(|| (u32::from(mtu) + u32::from(TAGS)).min(most))
         };
         fitted.ok_or_else(|| DeviceError::MtuAbove { device: self.name().to_owned(), mtu, most })

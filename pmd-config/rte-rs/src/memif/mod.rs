@@ -5,6 +5,7 @@
 //! region, so a client that shares its packet buffers copies nothing. The link is up until either
 //! side closes the socket.
 
+pub(crate) mod driver;
 mod handshake;
 mod message;
 mod ring;

@@ -30,11 +30,26 @@ struct Header {
 }
 
 #[repr(C)]
-struct Slot {
+pub(super) struct Slot {
     /// Flags, region and length, from the lowest bit on.
     word: AtomicU64,
     offset: AtomicU32,
     _metadata: AtomicU32,
+}
+
+impl Slot {
+    #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "fields of the word")]
+    pub(super) fn flags_and_len(&self) -> (u16, u32) {
+        let word = self.word.load(Relaxed);
+        (word as u16, (word >> 32) as u32)
+    }
+
+    #[inline]
+    pub(super) fn set(&self, descriptor: Descriptor) {
+        self.word.store(word(descriptor), Relaxed);
+        self.offset.store(descriptor.offset, Relaxed);
+    }
 }
 
 const _: () = assert!(std::mem::offset_of!(Header, tail) == 64);
@@ -115,6 +130,13 @@ impl Ring {
         unsafe { self.address(position).cast().as_ref() }
     }
 
+    /// Every slot, for loops that need no mask.
+    #[inline]
+    pub(super) fn all(&self) -> &[Slot] {
+        // SAFETY: as for one slot.
+        unsafe { std::slice::from_raw_parts(self.address(0).cast().as_ptr(), self.slots().into()) }
+    }
+
     /// How many slots it has: a power of two.
     #[inline]
     pub const fn slots(&self) -> u16 {
@@ -150,9 +172,7 @@ impl Ring {
     /// Writes a slot.
     #[inline]
     pub fn set(&self, position: u16, descriptor: Descriptor) {
-        let slot = self.slot(position);
-        slot.word.store(word(descriptor), Relaxed);
-        slot.offset.store(descriptor.offset, Relaxed);
+        self.slot(position).set(descriptor);
     }
 
     /// Writes a slot whose buffer stays where it is.

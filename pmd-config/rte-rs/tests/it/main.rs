@@ -11,6 +11,7 @@
 mod containers;
 mod eal;
 mod kernel_devices;
+mod memif_peers;
 mod pools;
 mod shared_memory;
 mod software_devices;

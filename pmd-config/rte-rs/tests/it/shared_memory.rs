@@ -3,7 +3,9 @@
 
 use crate::support::{PATIENCE, Port, World, frame, frames, service_tagged};
 use arrayvec::ArrayVec;
-use rte_rs::{BURST, DeviceSpec, LinkState, Mbuf, Role};
+use rte_rs::{
+    BURST, Device, DeviceConfig, DeviceSpec, LinkState, Mbuf, Mempool, PoolOptions, Role,
+};
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Instant;
 
@@ -20,6 +22,82 @@ fn frames_up_to_jumbo_cross_a_memif_link_unchanged() {
     world.cross(&mut server, &mut client, &frames(9600));
     world.cross(&mut client, &mut server, &frames(9600));
     world.cross(&mut client, &mut server, &service_tagged(9600));
+}
+
+#[test]
+fn a_frame_longer_than_the_buffers_of_a_ring_takes_several() {
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("memif.sock");
+    let world = World::new(9600);
+    let mut server = world.start(&DeviceSpec::memif("s", &socket, 0, Role::Server, 9600).unwrap());
+    let mut client = world.start(&DeviceSpec::memif("c", &socket, 0, Role::Client, 68).unwrap());
+
+    for _ in 0..10 {
+        world.cross(&mut server, &mut client, &frames(9600));
+        world.cross(&mut client, &mut server, &frames(9600));
+    }
+}
+
+#[test]
+fn links_on_one_socket_keep_their_ids_and_their_queues_apart() {
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("memif.sock");
+    let world = World::new(1500);
+    let config = DeviceConfig { queues: 2, ..DeviceConfig::bridge(1500) };
+    let start = |id, role| {
+        let spec = DeviceSpec::memif("m", &socket, id, role, 1500).unwrap();
+        Device::plug(&world.eal, &spec).unwrap().start(&config, &world.pool).unwrap()
+    };
+
+    for (mut server, mut client) in
+        [3, 4].map(|id| (start(id, Role::Server), start(id, Role::Client)))
+    {
+        for at in 0..2 {
+            world.cross_queues(&mut server.transmit[at], &mut client.receive[at], &frames(1500));
+            world.cross_queues(&mut client.transmit[at], &mut server.receive[at], &frames(1500));
+        }
+        assert!(socket.exists());
+    }
+    assert!(!socket.exists());
+}
+
+#[test]
+fn a_zero_copy_client_finds_each_new_server_and_gets_all_its_buffers_back() {
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("memif.sock");
+    let mut world = World::new(1500);
+    let mut client = world.start(&DeviceSpec::memif_zero_copy("c", &socket, 0).unwrap());
+    let other = PoolOptions {
+        name: "other".to_owned(),
+        mbufs: 255,
+        data_room: 2048,
+        cache: 0,
+        numa_node: None,
+    };
+    let (shared, other) = (world.pool.clone(), Mempool::new(&world.eal, &other).unwrap());
+    // Positions wrap at 65,536.
+    let many: Vec<_> = frames(1500).into_iter().cycle().take(66_000).collect();
+
+    for pool in [&shared, &other] {
+        world.pool = pool.clone();
+        let mut server =
+            world.start(&DeviceSpec::memif("s", &socket, 0, Role::Server, 1500).unwrap());
+        world.cross(&mut server, &mut client, &many);
+        world.cross(&mut client, &mut server, &many);
+        send_into_the_void(&world, &mut client);
+        server.close();
+        wait_until_full(&shared);
+        wait_until_full(&other);
+    }
+}
+
+#[track_caller]
+pub(crate) fn wait_until_full(pool: &Mempool) {
+    let deadline = Instant::now() + PATIENCE;
+    while pool.available() != pool.capacity() {
+        assert!(Instant::now() < deadline, "{} of {} buffers", pool.available(), pool.capacity());
+        std::thread::yield_now();
+    }
 }
 
 #[test]
