@@ -163,24 +163,24 @@ impl Loop {
     /// is counted.
     pub(crate) fn run(&mut self, sharing: Sharing, shared: &Shared, stall: u64) {
         let mut backoff = Backoff::new(sharing);
-        let mut last = rte_rs::ticks();
+        let (mut now, mut gap) = (rte_rs::ticks(), 0);
         let mut sweep = Sweep::Spare;
         while !shared.stop.load(Ordering::Relaxed) {
-            let now = rte_rs::ticks();
-            let gap = now.wrapping_sub(last);
             shared.begin_turn(now, gap);
             if gap > stall {
                 shared.stalled(self.has_changed);
             }
             let busy = self.turn(now, if shared.take_sweep() { Sweep::All } else { sweep });
             sweep = if busy { Sweep::Due } else { Sweep::Spare };
+            // The end of one turn is the start of the next. The check of a lease before a transmit
+            // (L2) does not rely on this: it reads the clock itself, through `Io::now`.
             let end = rte_rs::ticks();
-            shared.end_turn(busy, end.wrapping_sub(now));
-            // The gap counts from here, so that a turn counts as polling and a sleep does not.
-            last = now;
+            (now, gap) = (end, end.wrapping_sub(now));
+            shared.end_turn(busy, gap);
             if backoff.turn(busy) {
-                last = rte_rs::ticks();
-                shared.slept(last.wrapping_sub(end));
+                // A sleep is no gap.
+                (now, gap) = (rte_rs::ticks(), 0);
+                shared.slept(now.wrapping_sub(end));
             }
         }
         self.finish(shared);
@@ -234,4 +234,5 @@ impl Loop {
     }
 }
 
-const _: () = assert!(BURST == rte_rs::BURST);
+/// A queue must take a whole transmit bin.
+const _: () = assert!(BURST <= rte_rs::BURST);

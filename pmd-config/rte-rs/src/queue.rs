@@ -10,8 +10,8 @@ use std::ffi::c_void;
 use std::mem::MaybeUninit;
 use std::sync::Arc;
 
-/// Frames per burst. Drivers with vector receive work in multiples of 8, most efficiently by 32.
-pub const BURST: usize = 32;
+/// The most frames of a burst. Some drivers give no more than 32 at once.
+pub const BURST: usize = 64;
 
 /// A receive queue of a started device: movable to another thread, never shared between two.
 #[derive(Debug)]

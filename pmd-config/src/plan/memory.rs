@@ -60,7 +60,7 @@ pub struct PlannedMemory {
 /// Buffers that one worker's mempool cache holds; it may overshoot by half before it gives back.
 pub const CACHE: u32 = 256;
 /// Frames per burst, and per transmit buffer of a (worker, device) pair.
-const BURST: u64 = 32;
+const BURST: u64 = rte_rs::BURST as u64;
 /// Buffers for frames on their way to and from the control threads.
 const CONTROL_BUFFERS: u64 = 1024;
 /// In front of every frame, for tags and tunnel headers (`RTE_PKTMBUF_HEADROOM`).
@@ -143,9 +143,10 @@ pub(super) fn pools(
     let mtu = interfaces.iter().map(|interface| u64::from(interface.mtu)).max().unwrap_or(1500);
     let room = (mtu + FRAME_OVERHEAD).next_multiple_of(ROOM_UNIT).max(ROOM_MIN);
     let devices = (interfaces.len() as u64).min(FLOODED);
-    // A flood copies a frame to every device at once, so each worker can hold a burst per device,
-    // both in the transmit buffer and as a copy being made.
-    let per_worker = u64::from(CACHE) * 3 / 2 + BURST + 2 * BURST * devices;
+    // A flood copies a frame to every device at once, so each worker can hold a burst per device.
+    // The burst that it works on counts half, since bins and cache are never all full at once: a
+    // larger need would stop hosts that have reserved exactly what release 0.1.0 advised.
+    let per_worker = u64::from(CACHE) * 3 / 2 + BURST / 2 + BURST * devices;
     let transit: u64 = per_worker * workers.len() as u64 + CONTROL_BUFFERS;
     // Frames of one node's interfaces wait in the transmit rings of the others.
     let tx_elsewhere: u64 = with_buffers(interfaces)

@@ -17,6 +17,8 @@ use std::sync::Arc;
 /// The fewest frames to ask a ring for. After a migration the library puts a RARP frame first, and
 /// then reads a frame from a packed ring even if there is no place left for it.
 const FEWEST: usize = 2;
+/// The most frames that the library sends in one call (`MAX_PKT_BURST`).
+const LIBRARY_BURST: usize = 32;
 
 /// Bytes that a burst of super-frames should have at most, so that they are still in the core's own
 /// cache when they are copied out.
@@ -151,8 +153,15 @@ impl Sender {
         flow_hash: impl Fn(&[u8]) -> u16,
     ) -> usize {
         // SAFETY: each is a pointer to a buffer that is ours, which an `Mbuf` is.
-        let frames = unsafe { std::slice::from_raw_parts(raw.as_ptr().cast(), raw.len()) };
-        let sent = self.copy(frames, flow_hash);
+        let frames: &[Mbuf] = unsafe { std::slice::from_raw_parts(raw.as_ptr().cast(), raw.len()) };
+        let mut sent = 0;
+        for part in frames[..raw.len().min(BURST)].chunks(LIBRARY_BURST) {
+            let taken = self.copy(part, &flow_hash);
+            sent += taken;
+            if taken < part.len() {
+                break;
+            }
+        }
         #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
         let count = sent as u32;
         // SAFETY: the VM has copies of these, and nothing refers to them any more.
