@@ -3,10 +3,10 @@
 #
 # `DEVICE describe` prints TOML:
 #   name          as reports call it
-#   works         which it can do of "access", "trunks", "encap", "decap", "vhost"
+#   works         which it can do of "access", "trunks", "encap", "decap", "vhost", "mlag"
 #   missing       what has to be installed first, if anything
-#   more_queues   queue pairs that it brings to each socket beside the first (0)
 #   warm_up_us    how much longer it has to warm up for each station (0)
+#   mtu_max       the largest UNDERLAY_MTU that it can do (any)
 #   keeps_tags    it neither takes tags off nor puts them on (false)
 #   link          "memif", or "veth" as in linux-bridge
 #
@@ -17,12 +17,17 @@
 #   PASSES             how often a frame passes it: see `ports`
 #   MACS               entries that its MAC tables get, all passes together
 #   FIRST_VID, VLANS   the VLANs of a trunk; a VNI is the same number as its VID
-#   WORK               one of its works
+#   WORK               one of its works; "mlag" is "access" with the trunk on an MLAG, whose LACP partner is the generator
+#   UNDERLAY_MTU       what the tunnel's packets need
+#
+# The user may set ZERO_COPY=no, to have every device copy frames as it must when it is the memif server.
 
 set -euo pipefail
 
 # The ends of the tunnel, on one link.
 VTEP=192.0.2.1 GENERATOR_VTEP=192.0.2.2
+
+ZERO_COPY=${ZERO_COPY:-yes}
 
 # A line for each port: NUMBER KIND ROLE SOCKET. The device bridges port 0 with 1, 2 with 3, and so on, each pair apart
 # from the others; memif cables join 1 with 2, and 3 with 4. KIND is trunk, access or underlay.
@@ -31,7 +36,7 @@ ports() {
     for ((port = 0; port <= last; port++)); do
         kind=trunk role=client link=cable$(((port + 1) / 2))
         case $WORK/$((port % 4)) in
-        access/[12] | vhost/1) kind=access ;;
+        access/[12] | vhost/1 | mlag/1) kind=access ;;
         encap/1 | decap/1) kind=underlay ;;
         esac
         if ((port == 0)); then
@@ -53,13 +58,20 @@ has_hugepages() { awk '/^HugePages_Free:/ { exit $2 == 0 }' /proc/meminfo; }
 eal() {
     local memory="--legacy-mem --no-huge -m 1024"
     if has_hugepages; then
-        memory=--in-memory
+        # Zero copy shares only the memory that is there when a link comes up.
+        memory="--in-memory --single-file-segments -m 256"
     fi
     echo "$memory --no-pci --no-telemetry"
 }
 
-# DPDK's arguments for the port NUMBER ROLE SOCKET, with the rings that the gateway asks for at an MTU of 1500.
-memif() { echo "net_memif$1,id=0,role=$2,bsize=1600,rsize=9,socket=$3,socket-abstract=no"; }
+# DPDK's arguments for the port NUMBER ROLE SOCKET. Its zero copy needs hugepages, and links that come up together.
+memif() {
+    local rings=bsize=1600,rsize=9
+    if [[ $ZERO_COPY/$PASSES == yes/1 ]] && has_hugepages; then
+        rings=zero-copy=yes,rsize=10
+    fi
+    echo "net_memif$1,id=0,role=$2,$rings,socket=$3,socket-abstract=no"
+}
 
 # Starts a program that is killed when the script ends.
 started=()

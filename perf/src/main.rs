@@ -18,7 +18,7 @@ use perf::fwd::flood::{self, Target};
 use perf::fwd::tunnel::{self, Wrapping};
 use perf::fwd::{self, Effort, Order};
 use perf::manifest::Manifest;
-use perf::peers::{self, Case, Device, Trial, Work};
+use perf::peers::{self, Case, Device, Frames, Trial, Work};
 use perf::report::{Points, Report};
 
 #[derive(Debug, Parser)]
@@ -60,9 +60,9 @@ enum Bench {
         #[command(flatten)]
         common: Common,
     },
-    /// The gateway beside testpmd, Open vSwitch and the Linux bridge: ratios by number of VLANs and MACs.
+    /// The gateway beside testpmd, VPP, Open vSwitch and the Linux bridge: ratios by number of VLANs and MACs.
     Peers(Peers),
-    /// Every row, P1 to P12, into one folder: figures as JSON and CSV, and a report to read in a browser.
+    /// Every row, P1 to P14, into one folder: figures as JSON and CSV, and a report to read in a browser.
     All(All),
     /// Check whether one run of `all` is slower than another: exit code 13 if it is.
     Compare(Compare),
@@ -81,7 +81,13 @@ struct Peers {
     /// What the devices do.
     #[arg(long, value_delimiter = ',', default_value = "access,trunks")]
     works: Vec<Work>,
-    /// A program that runs one more device to compare with, such as VPP: see perf/devices/lib.sh.
+    /// How long frames are.
+    #[arg(long, value_delimiter = ',', default_value = "64")]
+    frames: Vec<Frames>,
+    /// Only these devices of perf/devices. VPP is the program that the variable VPP names.
+    #[arg(long, value_delimiter = ',', value_parser = Device::SCRIPTS)]
+    devices: Vec<String>,
+    /// A program that runs one more device to compare with: see perf/devices/lib.sh.
     #[arg(long, value_name = "PROGRAM")]
     peer: Vec<PathBuf>,
     /// How many turns each device gets.
@@ -90,9 +96,8 @@ struct Peers {
     /// How long each turn sends.
     #[arg(long, default_value_t = 1.5)]
     seconds: f64,
-    /// How many times each frame passes the device, over links between its ports. With one pass the generator
-    /// has more to do than a fast device.
-    #[arg(long, default_value_t = 4, value_parser = clap::value_parser!(u32).range(1..=8))]
+    /// How many times each frame passes the device, over links between its ports.
+    #[arg(long, default_value_t = 1, value_parser = clap::value_parser!(u32).range(1..=8))]
     passes: u32,
     /// The CPU that the generator polls on.
     #[arg(long, default_value_t = 0)]
@@ -253,7 +258,8 @@ fn beside_peers(asked: &Peers) -> Result<Points, Failure> {
         seconds: asked.seconds,
         passes: asked.passes,
     };
-    let (devices, cases) = (Device::all(&asked.peer)?, Case::all(&asked.works, &asked.macs));
+    let devices = Device::all(&asked.devices, &asked.peer)?;
+    let cases = Case::all(&asked.works, &asked.macs, &asked.frames);
     let progress = |line: &str| {
         let _ = writeln!(io::stderr(), "{line}");
     };

@@ -152,9 +152,9 @@ fn forwarding(text: &mut String, points: &[Point]) {
 
 fn peers(text: &mut String, points: &[PeerPoint]) {
     text.push_str(
-        "| with | device | rounds | to testpmd io | to the best peer | verified | wrong | |\n",
+        "| with | device | rounds | million frames/s | to testpmd io | to the best peer | which is | verified | wrong | |\n",
     );
-    text.push_str("|---|---|---:|---:|---:|---:|---:|---|\n");
+    text.push_str("|---|---|---:|---:|---:|---:|---|---:|---:|---|\n");
     let ratio = |summary: &Summary| {
         if summary.samples.is_empty() {
             return "-".to_owned();
@@ -164,15 +164,20 @@ fn peers(text: &mut String, points: &[PeerPoint]) {
     for point in points {
         let _ = writeln!(
             text,
-            "| {} | {} | {} | {} | {} | {} | {} | {} |",
+            "| {} | {} | {} | {} | {} | {} | {} | {} | {} | {} |",
             point.case,
             point.device,
             point.rates.len(),
+            ratio(&Summary::of(point.rates.iter().map(|rate| rate / 1e6).collect())),
             ratio(&point.to_drivers),
             ratio(&point.to_best_peer),
+            point.best_peer.as_deref().unwrap_or("-"),
             point.verified,
             point.wrong,
-            if point.generator_limited > 0 { "generator-limited" } else { "" },
+            match point.generator_limited {
+                0 => String::new(),
+                rounds => format!("generator-limited in {rounds}"),
+            },
         );
     }
 }

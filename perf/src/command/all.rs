@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 
 use clap::Args;
+use perf::peers::Device;
 use perf::suite::figure::{Size, Status};
 use perf::suite::{self, Plan};
 
@@ -25,16 +26,19 @@ pub(crate) struct All {
     /// Where `result.json`, `figures.csv`, `figures.md`, `report.html` and `summary.svg` go.
     #[arg(long, value_name = "FOLDER", default_value = "target/bench")]
     folder: PathBuf,
-    /// `sluiced`, without which P1 and P7 are left out.
+    /// `sluiced`, without which P1, P7, P13 and P14 are left out.
     #[arg(long, value_name = "FILE")]
     sluiced: Option<PathBuf>,
-    /// `sluice-loadgen`, without which P1 and P7 are left out.
+    /// `sluice-loadgen`, without which P1, P7, P13 and P14 are left out.
     #[arg(long, value_name = "FILE")]
     generator: Option<PathBuf>,
     /// `scripts/bench`, without which P9, P10 and P12 are left out.
     #[arg(long, value_name = "FILE")]
     bench: Option<PathBuf>,
-    /// A program that runs one more device to compare with, such as VPP: see perf/devices/lib.sh.
+    /// Only these devices of perf/devices. VPP is the program that the variable VPP names.
+    #[arg(long, value_delimiter = ',', value_parser = Device::SCRIPTS)]
+    devices: Vec<String>,
+    /// A program that runs one more device to compare with: see perf/devices/lib.sh.
     #[arg(long, value_name = "PROGRAM")]
     peer: Vec<PathBuf>,
     /// The CPU that the generator polls on.
@@ -47,7 +51,7 @@ pub(crate) struct All {
 
 fn row(text: &str) -> Result<String, String> {
     let row = suite::rows().find(|row| row.eq_ignore_ascii_case(text));
-    row.map(str::to_owned).ok_or_else(|| "write P1 to P12, stages or ablation".to_owned())
+    row.map(str::to_owned).ok_or_else(|| "write P1 to P14, stages or ablation".to_owned())
 }
 
 impl All {
@@ -60,6 +64,7 @@ impl All {
                 _ => Size::Full,
             },
             rows: self.rows.clone(),
+            devices: self.devices.clone(),
             peers: self.peer.clone(),
             sluiced: self.sluiced.clone(),
             generator: self.generator.clone(),

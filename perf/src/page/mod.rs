@@ -73,12 +73,14 @@ fn answer(result: &RunResult) -> String {
             "One core bridges <b>{} million frames a second</b> between a VLAN and an access port",
             number(rate.summary.median)
         );
-        let ratio = |figure: Option<&Figure>| figure.map(|figure| figure.summary.median);
-        let to_peer = ratio(to_peer).map(|ratio| {
-            format!("{} times as many as the best peer measured beside it", number(ratio))
+        let to_peer = to_peer.map(|figure| {
+            let name = figure.peer.as_ref().map(|name| format!(" ({})", escaped(name)));
+            let (ratio, name) = (number(figure.summary.median), name.unwrap_or_default());
+            format!("{ratio} times as many as the best peer measured beside it{name}")
         });
-        let to_drivers = ratio(to_drivers)
-            .map(|ratio| format!("{:.0} % of what the drivers alone carry", ratio * 100.0));
+        let to_drivers = to_drivers.map(|figure| {
+            format!("{:.0} % of what the drivers alone carry", figure.summary.median * 100.0)
+        });
         let ratios: Vec<String> = to_peer.into_iter().chain(to_drivers).collect();
         if !ratios.is_empty() {
             let _ = write!(text, ": {}", ratios.join(" and "));

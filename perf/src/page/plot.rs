@@ -53,7 +53,7 @@ fn bars(figures: &[&Figure], top: f64) -> (Drawing, f64) {
         drawing.text("group", (0.0, y - 8.0), "start", &group.replace("->", "→"));
         for figure in figures.iter().filter(|figure| figure.at == group) {
             let (summary, middle) = (&figure.summary, y + STEP / 2.0);
-            let name = figure.series.replace("->", "→");
+            let name = figure.label().replace("->", "→");
             drawing.text("soft", (LEFT - 10.0, middle + 4.0), "end", &name);
             let class = if figure.is_foreign { "other" } else { "ours" };
             let width = place(summary.median) - LEFT;

@@ -28,7 +28,10 @@ fn figure(series: &str, unit: Unit, value: f64) -> Figure {
 fn the_answer_stands_before_everything_else() {
     let figures = vec![
         figure("Sluice", Unit::MillionFramesPerSecond, 21.54),
-        figure("Sluice to the best peer", Unit::Times, 2.0).aim(1.35),
+        Figure {
+            peer: Some("VPP".to_owned()),
+            ..figure("Sluice to the best peer", Unit::Times, 2.0).aim(1.35)
+        },
         figure("Sluice to testpmd io", Unit::Times, 0.5).aim(0.65),
     ];
     let page = report(&result(vec![row("P1", Status::Measured, figures)]));
@@ -36,7 +39,7 @@ fn the_answer_stands_before_everything_else() {
     assert!(answer < page.find("<h2>").unwrap());
     assert!(
         page.contains(
-            "port: 2.00 times as many as the best peer measured beside it and 50 % of what"
+            "port: 2.00 times as many as the best peer measured beside it (VPP) and 50 % of what"
         ),
         "{page}"
     );

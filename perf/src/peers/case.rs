@@ -21,6 +21,8 @@ pub enum Work {
     Decap,
     /// As `access`, and both ports are vhost-user, as for virtual machines.
     Vhost,
+    /// As `access`, and the trunk is on an MLAG of two gateways, which hold leases.
+    Mlag,
 }
 
 impl Work {
@@ -33,11 +35,38 @@ impl Work {
     }
 
     pub(super) const fn vlans(self) -> u32 {
-        if matches!(self, Self::Access | Self::Vhost) { 1 } else { 100 }
+        if matches!(self, Self::Access | Self::Vhost | Self::Mlag) { 1 } else { 100 }
     }
 
     pub(super) const fn has_tunnel(self) -> bool {
         matches!(self, Self::Encap | Self::Decap)
+    }
+}
+
+/// How long frames are.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, ValueEnum)]
+pub enum Frames {
+    /// The shortest: 64 bytes with the frame check sequence.
+    #[serde(rename = "64")]
+    #[value(name = "64")]
+    Short,
+    /// 64, 570 and 1518 bytes, 7 : 4 : 1.
+    #[serde(rename = "imix")]
+    Imix,
+    /// Packets of 1500 bytes, in frames of 1518.
+    #[serde(rename = "1500")]
+    #[value(name = "1500")]
+    Long,
+}
+
+impl Frames {
+    /// In turn, without tag and frame check sequence.
+    pub(super) const fn lengths(self) -> &'static [u16] {
+        match self {
+            Self::Short => &[60],
+            Self::Imix => &[60, 566, 60, 60, 566, 60, 1514, 60, 566, 60, 566, 60],
+            Self::Long => &[1514],
+        }
     }
 }
 
@@ -48,12 +77,26 @@ pub struct Case {
     pub work: Work,
     /// Entries in the device's MAC tables; at least one on each side of each VLAN and pass.
     pub macs: u32,
+    /// How long frames are.
+    pub frames: Frames,
 }
 
 impl Case {
-    /// Each work with each number of stations.
-    pub fn all(works: &[Work], macs: &[u32]) -> Vec<Self> {
-        works.iter().flat_map(|&work| macs.iter().map(move |&macs| Self { work, macs })).collect()
+    /// With the shortest frames.
+    pub const fn new(work: Work, macs: u32) -> Self {
+        Self { work, macs, frames: Frames::Short }
+    }
+
+    /// Each work with each number of stations and each length.
+    pub fn all(works: &[Work], macs: &[u32], frames: &[Frames]) -> Vec<Self> {
+        let pairs = works.iter().flat_map(|&work| macs.iter().map(move |&macs| (work, macs)));
+        let cases = |(work, macs)| frames.iter().map(move |&frames| Self { work, macs, frames });
+        pairs.flat_map(cases).collect()
+    }
+
+    /// The MTU that the longest packet needs.
+    pub(super) fn mtu(self) -> u32 {
+        if self.work.has_tunnel() && self.frames != Frames::Short { 1550 } else { 1500 }
     }
 }
 
@@ -62,10 +105,16 @@ impl fmt::Display for Case {
         let work = match self.work {
             Work::Access => "1 VLAN",
             Work::Vhost => "vhost-user, 1 VLAN",
+            Work::Mlag => "MLAG with leases, 1 VLAN",
             Work::Trunks => "100 VLANs",
             Work::Encap => "100 VLANs -> VXLAN",
             Work::Decap => "VXLAN -> 100 VLANs",
         };
-        write!(f, "{work}, {}", stations(self.macs as usize))
+        let frames = match self.frames {
+            Frames::Short => "",
+            Frames::Imix => "IMIX, ",
+            Frames::Long => "1500 bytes, ",
+        };
+        write!(f, "{frames}{work}, {}", stations(self.macs as usize))
     }
 }

@@ -52,20 +52,26 @@ pub struct Device {
     pub(super) works: Vec<Work>,
     /// What has to be installed and is not.
     pub(super) missing: Option<String>,
+    /// The largest MTU that it can do.
+    mtu_max: Option<u32>,
     pub(super) link: Link,
     /// Frames leave it with the tags that they came with.
     pub(super) keeps_tags: bool,
-    /// Queue pairs that it brings to each socket beside the first.
-    pub(super) more_queues: u16,
+    /// Accepted, and no longer needed: the generator takes any number of queues.
+    more_queues: u16,
     /// How much longer it has to warm up for each station, in microseconds.
     pub(super) warm_up_us: f64,
 }
 
 impl Device {
-    /// Those of this tree in the order in which they take turns, then those of these programs.
-    pub fn all(others: &[PathBuf]) -> Result<Vec<Self>, PeersError> {
-        let ours = ["testpmd", "sluice", "open-vswitch", "linux-bridge"].map(script);
-        ours.iter().chain(others).map(|program| Self::ask(program)).collect()
+    /// The scripts of this tree, in the order in which they take turns: the gateway is between those closest to it.
+    pub const SCRIPTS: [&str; 5] = ["testpmd", "sluice", "vpp", "open-vswitch", "linux-bridge"];
+
+    /// Those of this tree that `only` names, or all if it is empty; then those of these programs.
+    pub fn all(only: &[String], others: &[PathBuf]) -> Result<Vec<Self>, PeersError> {
+        let is_wanted = |name: &&str| only.is_empty() || only.iter().any(|one| one == name);
+        let ours = Self::SCRIPTS.into_iter().filter(is_wanted).map(script);
+        ours.chain(others.iter().cloned()).map(|program| Self::ask(&program)).collect()
     }
 
     /// This gateway.
@@ -86,6 +92,12 @@ impl Device {
         Ok(Self { program: program.to_owned(), ..device })
     }
 
+    /// Whether it can be measured at a case, here.
+    pub(super) fn can(&self, case: Case) -> bool {
+        let fits = self.mtu_max.is_none_or(|most| case.mtu() <= most);
+        self.missing.is_none() && self.works.contains(&case.work) && fits
+    }
+
     /// How frames get to it for a work.
     pub(super) fn link(&self, work: Work) -> Link {
         if work == Work::Vhost { Link::Vhost } else { self.link }
@@ -102,6 +114,7 @@ impl Device {
             ("HELPER_CPU", trial.generator_cpu),
             ("PASSES", trial.passes(self, case)),
             ("MACS", case.macs),
+            ("UNDERLAY_MTU", case.mtu()),
             ("FIRST_VID", Work::FIRST_VID),
             ("VLANS", case.work.vlans()),
         ];

@@ -2,10 +2,6 @@
 //!
 //! Neighbours and clocks change the speed of a machine within minutes. So the devices take turns, each
 //! ratio is between two measurements of one round.
-//!
-//! The generator has the same driver's work to do as the device, and makes and judges frames besides: with
-//! one core each it is the slower one. So frames pass the device several times, by cables between ports of
-//! its own (a snake test), before they come back.
 
 mod case;
 mod device;
@@ -13,6 +9,7 @@ mod device;
 mod tests;
 mod trial;
 
+use std::collections::BTreeSet;
 use std::io;
 use std::path::PathBuf;
 
@@ -20,17 +17,17 @@ use serde::Serialize;
 
 use crate::stats::Summary;
 
-pub use self::case::{Case, Work};
+pub use self::case::{Case, Frames, Work};
 pub use self::device::{Device, Part};
 pub use self::trial::{Found, Load, Trial};
 
 /// How these figures are taken.
 pub const METHOD: &str = "Two processes joined by two memif links, no network card: the generator polls on one core, the device \
     on the other, and the devices take turns. Frames of 64 octets go both ways at once, between a trunk and an access port \
-    (1 VLAN) or two trunks (100 VLANs), stations in random order. Each passes the device several times, by cables between \
-    its ports; it passes once in a tunnel, by vhost-user, and through the Linux bridge, which is reached by veth. Every \
-    frame that comes back is verified. testpmd in io mode looks at no frame: it is what the drivers cost. Ratios are \
-    between measurements of one round.";
+    (1 VLAN) or two trunks (100 VLANs), stations in random order. The generator is the memif server, so devices \
+    may use zero copy; the Linux bridge is reached by veth. Every frame that comes back is verified. A rate is the median \
+    of whole intervals of 100 ms. testpmd in io mode looks at no frame: it is what DPDK's driver costs. Ratios are between \
+    measurements of one round.";
 
 /// Why there is no comparison.
 #[derive(Debug, thiserror::Error)]
@@ -87,6 +84,8 @@ pub struct PeerPoint {
     pub to_drivers: Summary,
     /// Its rate as a multiple of that of the best peer in the same round.
     pub to_best_peer: Summary,
+    /// Which peer that was; several if it changed from round to round.
+    pub best_peer: Option<String>,
     /// Frames that it forwarded per second in each round, all passes counted.
     pub rates: Vec<f64>,
     /// Rounds in which the generator was near its own limit: the device is faster than it seems.
@@ -123,8 +122,7 @@ pub fn measure(
         }
     }
     let turns = cases.iter().flat_map(|case| devices.iter().map(move |device| (device, *case)));
-    let turns = turns
-        .filter(|(device, case)| device.missing.is_none() && device.works.contains(&case.work));
+    let turns = turns.filter(|(device, case)| device.can(*case));
     let mut samples = Vec::new();
     for round in 0..rounds {
         for (device, case) in turns.clone() {
@@ -134,7 +132,7 @@ pub fn measure(
                     device,
                     case,
                     round,
-                    rate: verdict.steady_rate * f64::from(trial.passes(device, case)),
+                    rate: verdict.median_rate * f64::from(trial.passes(device, case)),
                     generator_limited: verdict.generator_limited,
                     verified: verdict.total.received,
                     wrong: verdict.wrong(),
@@ -159,21 +157,23 @@ pub fn judge(points: &[PeerPoint]) -> Result<(), PeersError> {
 fn point(samples: &[Sample<'_>], device: &Device, case: Case) -> PeerPoint {
     let all = || samples.iter().filter(|sample| sample.case == case);
     let own = || all().filter(|sample| sample.device == device);
+    let best = |part: Part, round: usize| {
+        let others = all().filter(|other| other.round == round && other.device.part == part);
+        others.filter(|other| other.rate > 0.0).max_by(|one, other| one.rate.total_cmp(&other.rate))
+    };
     let to_best = |part: Part| {
-        let ratios = own().filter_map(|sample| {
-            let others =
-                all().filter(|other| other.round == sample.round && other.device.part == part);
-            let best = others.map(|other| other.rate).fold(0.0, f64::max);
-            (best > 0.0).then(|| sample.rate / best)
-        });
+        let ratios = own().filter_map(|sample| Some(sample.rate / best(part, sample.round)?.rate));
         Summary::of(ratios.collect())
     };
+    let peers = own().filter_map(|sample| best(Part::Peer, sample.round));
+    let peers: BTreeSet<&str> = peers.map(|peer| peer.device.name.as_str()).collect();
     PeerPoint {
         device: device.name.clone(),
         part: device.part,
         case,
         to_drivers: to_best(Part::Drivers),
         to_best_peer: to_best(Part::Peer),
+        best_peer: (!peers.is_empty()).then(|| Vec::from_iter(peers).join(" or ")),
         rates: own().map(|sample| sample.rate).collect(),
         generator_limited: own().filter(|sample| sample.generator_limited).count(),
         verified: own().map(|sample| sample.verified).sum(),

@@ -4,9 +4,9 @@ use super::*;
 
 #[test]
 fn a_ratio_is_between_measurements_of_one_round_and_to_the_best_peer_of_it() {
-    let devices = Device::all(&[]).unwrap();
-    let [drivers, gateway, one, other] = &devices[..] else { panic!("{devices:?}") };
-    let case = Case { work: Work::Access, macs: 1 };
+    let devices = Device::all(&[], &[]).unwrap();
+    let [drivers, gateway, one, other, _] = &devices[..] else { panic!("{devices:?}") };
+    let case = Case::new(Work::Access, 1);
     let sample = |device, round, rate| Sample {
         device,
         case,
@@ -30,6 +30,7 @@ fn a_ratio_is_between_measurements_of_one_round_and_to_the_best_peer_of_it() {
     let point = point(&samples, gateway, case);
     assert_eq!(point.to_drivers.samples, [0.5, 0.6]);
     assert_eq!(point.to_best_peer.samples, [2.0, 3.0]);
+    assert_eq!(point.best_peer.as_deref(), Some("Open vSwitch or VPP"));
     assert_eq!((point.verified, point.wrong, point.generator_limited), (20, 2, 1));
 }
 
@@ -54,7 +55,7 @@ fn generator_and_device_need_a_cpu_each_that_is_there() {
         let (generator, sluiced) = (PathBuf::new(), PathBuf::new());
         let trial =
             Trial { generator, sluiced, generator_cpu: 0, device_cpu, seconds: 1.0, passes: 1 };
-        let found = trial.search(&Device::gateway().unwrap(), Case { work: Work::Access, macs: 1 });
+        let found = trial.search(&Device::gateway().unwrap(), Case::new(Work::Access, 1));
         assert!(matches!(found, Err(PeersError::Cpus(..))), "{found:?}");
     }
 }

@@ -38,7 +38,7 @@ pub(super) struct Verdict {
     pub(super) ending: String,
     pub(super) error: Option<String>,
     #[serde(default)]
-    pub(super) steady_rate: f64,
+    pub(super) median_rate: f64,
     #[serde(default)]
     pub(super) generator_limited: bool,
     #[serde(default)]
@@ -94,18 +94,25 @@ const LOOK: Duration = Duration::from_millis(10);
 const LOOKS: u32 = 2000;
 
 /// How often it is looked whether a device still runs. Seldom: that takes the core of what is measured.
-const WATCH: Duration = Duration::from_millis(200);
+const WATCH: Duration = Duration::from_millis(50);
 
 /// The generator's two interfaces.
 const ENDS: [&str; 2] = ["near", "far"];
 
 /// How long every device warms up, and one that asks for more at most, in seconds.
-const WARM_UP: (f64, f64) = (0.3, 6.0);
+const WARM_UP: (f64, f64) = (0.2, 6.0);
+
+/// The share of long frames whose payload is written and verified. With all of them, the generator would
+/// touch 24 cache lines where a device with zero copy touches one.
+const PAYLOADS: f64 = 0.01;
 
 impl Trial {
-    /// How many times a frame passes. A host has no tunnel to itself, and cables are memif.
+    /// How many times a frame passes. A host has no tunnel or LAG to itself, and cables are memif.
     pub(super) fn passes(&self, device: &Device, case: Case) -> u32 {
-        if case.work.has_tunnel() || device.link(case.work) != Link::Memif {
+        if case.work.has_tunnel()
+            || case.work == Work::Mlag
+            || device.link(case.work) != Link::Memif
+        {
             1
         } else {
             self.passes
@@ -134,7 +141,9 @@ impl Trial {
         let folder = folder.path();
         let result = folder.join("result.json");
         let mut generator = self.generator(folder, device, case);
-        generator.args(options).arg("--result").arg(&result).stdout(Stdio::null());
+        let profile = folder.join("streams.toml");
+        fs::write(&profile, self.streams(device, case))?;
+        generator.arg(profile).args(options).arg("--result").arg(&result).stdout(Stdio::null());
         let mut program = device.command(self, case, folder)?;
         match device.link(case.work) {
             Link::Memif => over_memif(generator, program, folder)?,
@@ -184,42 +193,55 @@ impl Trial {
                 Link::Vhost => format!("virtio-user,socket={}", socket.display()),
                 Link::Veth => "af_packet".to_owned(),
             };
-            command.arg(format!("--interface={end}:kind={kind}"));
+            command.arg(format!("--interface={end}:kind={kind},mtu={}", case.mtu()));
         }
-        let passes = self.passes(device, case);
-        // How frames are tagged at an end, and their length there: 64 octets with the frame check sequence, and the tag.
-        let vids = format!("{}-{}", Work::FIRST_VID, Work::FIRST_VID + case.work.vlans() - 1);
-        let near = (ENDS[0], vids.as_str(), 64);
-        let far = match case.work {
-            Work::Access | Work::Vhost if passes % 2 == 1 && !device.keeps_tags => {
-                (ENDS[1], "untagged", 60)
-            }
-            Work::Access | Work::Vhost | Work::Trunks => (ENDS[1], vids.as_str(), 64),
-            Work::Encap | Work::Decap => (ENDS[1], vids.as_str(), 60),
-        };
-        let ways = match case.work {
-            Work::Access | Work::Vhost | Work::Trunks => &[(near, far), (far, near)][..],
-            Work::Encap => &[(near, far)],
-            Work::Decap => &[(far, near)],
-        };
-        let stations = (case.macs / passes / 2).max(1);
-        for ((from, vlan, octets), (to, arrives, _)) in ways {
-            command.arg(format!(
-                "--stream={from}:from={from},to={to},vlan={vlan},arrives={arrives},octets={octets},stations={stations},order=random"
-            ));
+        if case.work == Work::Mlag {
+            command.arg("--lacp");
         }
         if case.work.has_tunnel() {
             command.arg("--tunnel=far:kind=vxlan,local=192.0.2.2,remote=192.0.2.1");
         }
-        let warm_up = WARM_UP.0 + device.warm_up_us * f64::from(case.macs) / 1e6;
+        // A new cluster has a second of work left when it begins to forward.
+        let least = if case.work == Work::Mlag { 1.0 } else { WARM_UP.0 };
+        let warm_up = least + device.warm_up_us * f64::from(case.macs) / 1e6;
         command.args([
             format!("--cpu={}", self.generator_cpu),
-            format!("--queues={}", 1 + device.more_queues),
             format!("--warm-up={}", warm_up.min(WARM_UP.1)),
             format!("--seconds={}", self.seconds),
             "--wait=30".to_owned(),
+            "--wait-for-forwarding".to_owned(),
         ]);
         command
+    }
+
+    /// The generator's profile.
+    fn streams(&self, device: &Device, case: Case) -> String {
+        let passes = self.passes(device, case);
+        // How frames are tagged at an end, and how many bytes that adds.
+        let vids = format!("{}-{}", Work::FIRST_VID, Work::FIRST_VID + case.work.vlans() - 1);
+        let near = (ENDS[0], vids.as_str(), 4);
+        let far = match case.work {
+            Work::Encap | Work::Decap => (ENDS[1], vids.as_str(), 0),
+            Work::Access | Work::Vhost | Work::Mlag if passes % 2 == 1 && !device.keeps_tags => {
+                (ENDS[1], "untagged", 0)
+            }
+            _ => (ENDS[1], vids.as_str(), 4),
+        };
+        let ways = match case.work {
+            Work::Encap => &[(near, far)][..],
+            Work::Decap => &[(far, near)],
+            _ => &[(near, far), (far, near)],
+        };
+        let stations = (case.macs / passes / 2).max(1);
+        let sections = ways.iter().map(|((from, vlan, tag), (to, arrives, _))| {
+            let octets: Vec<u32> = case.frames.lengths().iter().map(|len| u32::from(len + tag)).collect();
+            format!(
+                "[streams.{from}]\nfrom = '{from}'\nto = '{to}'\nvlan = '{vlan}'\narrives = '{arrives}'\n\
+                 octets = {}\npayloads = {PAYLOADS}\nstations = {stations}\norder = 'random'",
+                toml::Value::from(octets)
+            )
+        });
+        sections.collect::<Vec<_>>().join("\n")
     }
 }
 

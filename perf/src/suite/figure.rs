@@ -89,6 +89,9 @@ pub struct Figure {
     /// What to know about it, such as *generator-limited*.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub note: Option<String>,
+    /// Of a ratio to the best peer: which one that was.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub peer: Option<String>,
 }
 
 /// A figure of the same run and in the same unit.
@@ -124,7 +127,14 @@ impl Figure {
             beside: None,
             is_foreign: false,
             note: None,
+            peer: None,
         }
+    }
+
+    /// Its series as people read it.
+    pub fn label(&self) -> String {
+        let series = &self.series;
+        self.peer.as_ref().map_or_else(|| series.clone(), |peer| format!("{series} ({peer})"))
     }
 
     /// With what it should reach.
@@ -179,7 +189,7 @@ impl fmt::Display for Status {
     }
 }
 
-/// One of P1 to P12, or one that explains them.
+/// One of P1 to P14, or one that explains them.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize)]
 pub struct Row {
     /// By which the targets call it.

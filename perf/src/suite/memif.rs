@@ -5,14 +5,11 @@ use std::path::PathBuf;
 use super::figure::{Figure, Unit};
 use super::inside::{self, scaled};
 use super::{Context, Figures, Stop};
-use crate::peers::{self, Case, Device, Part, PeerPoint, Trial, Work};
+use crate::peers::{self, Case, Device, Frames, Part, PeerPoint, Trial, Work};
 use crate::stats::{Summary, as_float};
 
-/// How many times frames pass the device when rates are compared.
-const PASSES: u32 = 4;
-
 /// What is needed to run a device beside the generator.
-fn trial(context: &Context<'_>, passes: u32, seconds: f64) -> Result<Trial, Stop> {
+fn trial(context: &Context<'_>, seconds: f64) -> Result<Trial, Stop> {
     let given = |path: &Option<PathBuf>, option: &str| {
         path.clone().ok_or_else(|| Stop::NotHere(format!("{option} was not given")))
     };
@@ -22,15 +19,16 @@ fn trial(context: &Context<'_>, passes: u32, seconds: f64) -> Result<Trial, Stop
         return Err(Stop::NotHere("a generator and a device need a core each".to_owned()));
     }
     let [generator_cpu, device_cpu] = context.plan.cpus;
-    Ok(Trial { generator, sluiced, generator_cpu, device_cpu, seconds, passes })
+    Ok(Trial { generator, sluiced, generator_cpu, device_cpu, seconds, passes: 1 })
 }
 
 /// What the gateway should reach of testpmd's rate, and how many times as much as the best peer.
 const fn targets(case: Case) -> [Option<f64>; 2] {
-    match (case.work, case.macs) {
-        (Work::Access, 1) => [Some(0.65), Some(1.35)],
-        (Work::Access, 100_000) => [Some(0.50), Some(2.3)],
-        (Work::Encap | Work::Decap, 1000) => [None, Some(1.5)],
+    match (case.work, case.macs, case.frames) {
+        (Work::Access, 1, Frames::Short) => [None, Some(1.8)],
+        (Work::Access, 1000, Frames::Short) => [Some(0.7), Some(1.8)],
+        (Work::Access, 100_000, Frames::Short) => [None, Some(2.8)],
+        (Work::Encap | Work::Decap, 1000, Frames::Short) => [None, Some(2.0)],
         _ => [None, None],
     }
 }
@@ -39,29 +37,66 @@ const fn targets(case: Case) -> [Option<f64>; 2] {
 pub(super) fn beside_peers(context: &Context<'_>) -> Figures {
     let mut macs = context.of(&[1, 100_000, 1000, 1_000_000], 2).to_vec();
     macs.sort_unstable();
-    let mut cases = Case::all(&[Work::Access, Work::Trunks], &macs);
-    cases.push(Case { work: Work::Vhost, macs: 1000 });
+    let mut cases = Case::all(&[Work::Access, Work::Trunks], &macs, &[Frames::Short]);
+    cases.push(Case::new(Work::Vhost, 1000));
     compare(context, &cases)
 }
 
 /// P3: beside peers if that can be done here, and in process.
 pub(super) fn tunnels(context: &Context<'_>) -> Figures {
-    let mut figures = match compare(context, &Case::all(&[Work::Encap, Work::Decap], &[1000])) {
-        Err(Stop::NotHere(why)) => {
-            (context.progress)(&format!("  in process only: {why}"));
-            Vec::new()
-        }
-        figures => figures?,
-    };
+    let mut figures =
+        match compare(context, &[Work::Encap, Work::Decap].map(|work| Case::new(work, 1000))) {
+            Err(Stop::NotHere(why)) => {
+                (context.progress)(&format!("  in process only: {why}"));
+                Vec::new()
+            }
+            figures => figures?,
+        };
     figures.extend(inside::tunnels(context)?);
     Ok(figures)
 }
 
-fn compare(context: &Context<'_>, cases: &[Case]) -> Figures {
-    let trial = trial(context, PASSES, as_float(context.size(2, 5, 15) as u64) / 10.0)?;
-    let devices = Device::all(&context.plan.peers)?;
-    let points = peers::measure(&trial, &devices, cases, context.size(1, 2, 5), context.progress)?;
+/// P13.
+pub(super) fn sizes(context: &Context<'_>) -> Figures {
+    let works = context.of(&[Work::Access, Work::Encap, Work::Vhost], 3);
+    compare(context, &Case::all(works, &[1000], &[Frames::Imix, Frames::Long]))
+}
+
+/// P14.
+pub(super) fn redundant(context: &Context<'_>) -> Figures {
+    let cases = [Work::Access, Work::Mlag].map(|work| Case::new(work, 1000));
+    let points = measure(context, &[Device::gateway()?], &cases)?;
+    let mut all: Vec<Figure> = points.iter().flat_map(|point| figures(point, &points)).collect();
+    // Rates pair up only if no round was left out.
+    if let [plain, redundant] = &points[..]
+        && points.iter().all(|point| point.rates.len() == rounds(context))
+    {
+        let ratios = redundant.rates.iter().zip(&plain.rates).map(|(with, without)| with / without);
+        let ratios = Summary::of(ratios.filter(|ratio| ratio.is_finite()).collect());
+        all.push(Figure::new("to a plain trunk", redundant.case.to_string(), Unit::Times, ratios));
+    }
+    Ok(all)
+}
+
+const fn rounds(context: &Context<'_>) -> usize {
+    context.size(1, 2, 5)
+}
+
+fn measure(
+    context: &Context<'_>,
+    devices: &[Device],
+    cases: &[Case],
+) -> Result<Vec<PeerPoint>, Stop> {
+    // A little more than a whole number of the generator's intervals.
+    let trial = trial(context, as_float(context.size(11, 51, 91) as u64) / 100.0)?;
+    let points = peers::measure(&trial, devices, cases, rounds(context), context.progress)?;
     peers::judge(&points)?;
+    Ok(points)
+}
+
+fn compare(context: &Context<'_>, cases: &[Case]) -> Figures {
+    let devices = Device::all(&context.plan.devices, &context.plan.peers)?;
+    let points = measure(context, &devices, cases)?;
     Ok(points.iter().flat_map(|point| figures(point, &points)).collect())
 }
 
@@ -91,10 +126,8 @@ fn figures(point: &PeerPoint, all: &[PeerPoint]) -> Vec<Figure> {
             (other.part, other.case) == (Part::Drivers, *case) && other.generator_limited > 0
         });
         figures.push(if flatters { ratio.note(Figure::FLATTERED) } else { ratio });
-        figures.push(
-            figure(format!("{device} to the best peer"), Unit::Times, &point.to_best_peer)
-                .aim(to_peer),
-        );
+        let ratio = figure(format!("{device} to the best peer"), Unit::Times, &point.to_best_peer);
+        figures.push(Figure { peer: point.best_peer.clone(), ..ratio.aim(to_peer) });
     }
     figures.retain(|figure| !figure.summary.samples.is_empty());
     figures
@@ -103,8 +136,8 @@ fn figures(point: &PeerPoint, all: &[PeerPoint]) -> Vec<Figure> {
 /// P7.
 pub(super) fn latency(context: &Context<'_>) -> Figures {
     let seconds = as_float(context.size(2, 20, 50) as u64) / 10.0;
-    let found = trial(context, 1, seconds)?
-        .search(&Device::gateway()?, Case { work: Work::Access, macs: 1000 })?;
+    let found =
+        trial(context, seconds)?.search(&Device::gateway()?, Case::new(Work::Access, 1000))?;
     let rate = |rate: f64| Summary::of(vec![rate / 1e6]);
     let unit = Unit::MillionFramesPerSecond;
     let mut figures = vec![

@@ -32,6 +32,8 @@ pub struct Plan {
     pub size: Size,
     /// Only these rows; all if there are none.
     pub rows: Vec<String>,
+    /// Only these devices of the tree; all if there are none.
+    pub devices: Vec<String>,
     /// Programs that run more devices to compare with.
     pub peers: Vec<PathBuf>,
     /// `sluiced`, for what needs the whole daemon.
@@ -105,7 +107,7 @@ impl Context<'_> {
     }
 }
 
-const SPECS: [Spec; 14] = [
+const SPECS: [Spec; 16] = [
     Spec {
         id: "P1",
         question: "How fast does one core bridge VLANs, beside its peers?",
@@ -123,7 +125,7 @@ const SPECS: [Spec; 14] = [
     Spec {
         id: "P3",
         question: "What do VLANs cost that lead into VXLAN tunnels, and back?",
-        method: "A bridge and a VNI for each VLAN. Rates and ratios over memif as P1, one way and one pass. Cycles in process \
+        method: "A bridge and a VNI for each VLAN. Rates and ratios over memif as P1, one way. Cycles in process \
                  as P2, with UDP in the frames and next hops resolved.",
         run: memif::tunnels,
     },
@@ -152,7 +154,7 @@ const SPECS: [Spec; 14] = [
     Spec {
         id: "P7",
         question: "How long does a frame take, at which load?",
-        method: "As P1, one pass, VLAN to access port and back. The zero-loss rate is searched by halving; then frames \
+        method: "As P1, VLAN to access port and back. The zero-loss rate is searched by halving; then frames \
                  leave evenly paced at a part of it. Latency counts from when a frame was due, so one that had to wait \
                  in the generator has waited.",
         run: memif::latency,
@@ -191,6 +193,20 @@ const SPECS: [Spec; 14] = [
         method: "Three daemons on this machine with stores on its disk, asked by gRPC as any client asks; until the workers \
                  of all three run the last revision.",
         run: outside::links,
+    },
+    Spec {
+        id: "P13",
+        question: "How fast are frames of real sizes bridged?",
+        method: "As P1 and P3, with IMIX (64, 570 and 1518 bytes, 7 : 4 : 1) and with packets of 1500 bytes. Headers and length \
+                 of every frame are verified, and the payload of one long frame in a hundred.",
+        run: memif::sizes,
+    },
+    Spec {
+        id: "P14",
+        question: "What does redundancy cost?",
+        method: "As P1, with the trunk on an MLAG of two gateways that hold leases, beside a witness. The generator is the LACP \
+                 partner of one link, and the other gateway's link is down. The other two members share the generator's core.",
+        run: memif::redundant,
     },
     Spec {
         id: "stages",

@@ -6,6 +6,7 @@ fn plan(rows: &[&str]) -> Plan {
     Plan {
         size: Size::Smoke,
         rows,
+        devices: Vec::new(),
         peers: Vec::new(),
         sluiced: None,
         generator: None,
@@ -29,7 +30,7 @@ fn every_row_in_process_has_figures_and_the_others_say_what_they_lack() {
     assert_eq!(result.ending, Ending::Complete);
     for row in &result.rows {
         match row.id.as_str() {
-            "P1" | "P7" | "P9" | "P10" | "P12" => {
+            "P1" | "P7" | "P9" | "P10" | "P12" | "P13" | "P14" => {
                 let Status::NotRun(why) = &row.status else { panic!("{row:?}") };
                 assert!(why.ends_with("was not given"), "{row:?}");
             }
