@@ -2,6 +2,8 @@
 
 use std::mem;
 
+use rte_rs::direct::Access;
+
 use crate::flow::Flows;
 use crate::probe::{Probe, Unnumbered};
 use crate::template::BLOCK;
@@ -51,7 +53,9 @@ impl Prepared {
         let (len, at) = (self.len.min(LEN), self.probe.min(LEN - Probe::LEN));
         let Some(probes) = self.probes.get(..frames.len()) else { return };
         let mut sequence = first;
-        for buffer in buffers {
+        for index in 0..buffers.len() {
+            Access::Write.look_ahead(buffers, index);
+            let buffer = &mut buffers[index];
             let flow = flows.next_index(sequence) as usize;
             if let Some(place) = mem::take(buffer).first_chunk_mut::<LEN>()
                 && let Some(frame) = frames.get(flow)

@@ -1,6 +1,7 @@
 //! Judges every frame that arrives.
 
 use bridge_model::types::Tpid;
+use rte_rs::direct::Access;
 use wire::reserved::PROBE;
 
 use crate::flow::Tagging;
@@ -97,7 +98,9 @@ impl Sink {
     #[inline(never)]
     pub fn judge(&mut self, port: usize, mut frames: &[&[u8]], now: u64) -> Option<ArpFrame> {
         let mut answer = None;
-        while let Some(frame) = frames.split_off_first() {
+        while let [frame, rest @ ..] = frames {
+            Access::Read.look_ahead(frames, 0);
+            frames = rest;
             answer = self.judge_one(port, frame, now).or(answer);
             if let Some(stream) = self.last_received.take() {
                 frames = &frames[self.follow(stream, frames)..];
@@ -233,9 +236,13 @@ impl Row {
                 && number.is_none_or(|number| number == self.first + u32::from(probe.lane));
             (is_next && is_payload(rest, probe.octets)).then_some(())
         };
-        let mut numbered = frames.iter().zip(self.sequence..);
-        let other = numbered.position(|(frame, sequence)| belongs(frame, sequence).is_none());
-        other.unwrap_or(frames.len())
+        for (index, frame) in frames.iter().enumerate() {
+            Access::Read.look_ahead(frames, index);
+            if belongs(frame, self.sequence + index as u64).is_none() {
+                return index;
+            }
+        }
+        frames.len()
     }
 }
 

@@ -2,7 +2,7 @@
 
 use std::mem;
 
-use rte_rs::direct::BATCH;
+use rte_rs::direct::{Access, BATCH};
 
 use crate::flow::{Flow, Flows, Tagging};
 use crate::pace::Pacer;
@@ -157,7 +157,9 @@ impl Source {
         now: u64,
         next: impl Fn(&mut Self, u64) -> Patch,
     ) {
-        for buffer in buffers {
+        for index in 0..buffers.len() {
+            Access::Write.look_ahead(buffers, index);
+            let buffer = &mut buffers[index];
             let patch = next(self, now);
             if self.next_template >= self.templates.len() {
                 self.next_template = 0;

@@ -87,7 +87,7 @@ impl Profile {
     pub fn parse(text: &str, folder: &Path, cores: &str) -> Result<Self, ProfileError> {
         let Sections { interfaces, tunnels, streams } = toml::from_str(text)?;
         let mut node = node(interfaces, folder, cores)?;
-        // Devices are opened in this order, and a memif client finds only a server that is there.
+        // Default MACs follow this order.
         node.interfaces.sort_by_key(|interface| {
             matches!(interface.kind, Kind::Memif { role: Role::Client, .. })
         });

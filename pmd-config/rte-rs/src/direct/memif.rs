@@ -5,10 +5,7 @@ use std::slice;
 use std::sync::Arc;
 use std::sync::atomic::Ordering::{Acquire, Release};
 
-use super::{
-    BATCH, Batch, Port, Reader, Writer, prefetch, prefetch_buffer, prefetch_frame,
-    prefetch_to_write,
-};
+use super::{Access, BATCH, Batch, Port, Reader, Writer, prefetch, prefetch_to_write};
 use crate::SharedMemory;
 use crate::memif::{Descriptor, Link, Ring};
 
@@ -91,10 +88,10 @@ impl Cursor {
             let descriptor = self.get(index);
             let start = regions.at(descriptor, room.into());
             let start = start.filter(|_| descriptor.len >= room.into())?.as_ptr();
-            prefetch_buffer(start, room.into());
             // SAFETY: inside a region, and ours until `release`.
             Some(unsafe { slice::from_raw_parts_mut(start, room.into()) })
         });
+        Access::Write.begin(buffers);
         write(buffers);
         for (index, frame) in buffers.iter().enumerate() {
             self.fill(index, frame.len(), 0);
@@ -139,10 +136,10 @@ impl Cursor {
             let descriptor = self.get(index);
             let is_whole = descriptor.flags & Descriptor::NEXT == 0;
             let start = regions.at(descriptor, descriptor.len).filter(|_| is_whole)?.as_ptr();
-            prefetch_frame(start, descriptor.len as usize);
             // SAFETY: inside a region, and ours until `release`.
             Some(unsafe { slice::from_raw_parts(start, descriptor.len as usize) })
         });
+        Access::Read.begin(frames);
         read(frames);
         self.release(frames.len());
         frames.len()

@@ -12,6 +12,7 @@ mod virtio;
 use std::arch::asm;
 use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
 use std::mem::MaybeUninit;
+use std::ops::Deref;
 
 pub use memif::MemifServer;
 pub use virtio::{Kick, VirtioDriver, VirtioLayout, VirtqueueAddresses};
@@ -57,19 +58,56 @@ impl<T> Batch<T> {
     }
 }
 
-/// Fetches the headers of a frame, which another core has touched last.
-#[inline]
-fn prefetch_frame(start: *const u8, len: usize) {
-    prefetch(start);
-    prefetch(start.wrapping_add(len.min(2 * CACHE_LINE)).wrapping_sub(1));
+/// What is about to be done with bytes that another core has touched last.
+#[derive(Clone, Copy, Debug)]
+pub enum Access {
+    /// By a [`Reader`].
+    Read,
+    /// By a [`Writer`].
+    Write,
 }
 
-/// The same for a buffer that is about to be written.
-#[inline]
-fn prefetch_buffer(start: *const u8, len: usize) {
-    prefetch_to_write(start);
-    if len > CACHE_LINE {
-        prefetch_to_write(start.wrapping_add(CACHE_LINE));
+#[expect(clippy::inline_always, reason = "once for each frame")]
+impl Access {
+    /// About as many as a core can wait for at once. Asking for a whole batch is slower.
+    const AHEAD: usize = 24;
+    /// A processor may drop a prefetch, so each is repeated.
+    const AGAIN: usize = 10;
+
+    /// Fetches the headers of a later frame. A port fetches only those of the first few; readers and
+    /// writers call this as they come to each `index`, so that their work overlaps the wait.
+    #[inline(always)]
+    pub fn look_ahead(self, batch: &[impl Deref<Target = [u8]>], index: usize) {
+        if let Some(bytes) = batch.get(index + Self::AGAIN) {
+            self.fetch(bytes);
+        }
+        if let Some(bytes) = batch.get(index + Self::AHEAD) {
+            self.fetch(bytes);
+        }
+    }
+
+    #[inline]
+    fn begin(self, batch: &[impl Deref<Target = [u8]>]) {
+        for bytes in &batch[..batch.len().min(Self::AHEAD)] {
+            self.fetch(bytes);
+        }
+    }
+
+    #[inline(always)]
+    fn fetch(self, bytes: &[u8]) {
+        let line = |offset| match self {
+            Self::Read => prefetch(bytes.as_ptr().wrapping_add(offset)),
+            Self::Write => prefetch_to_write(bytes.as_ptr().wrapping_add(offset)),
+        };
+        line(0);
+        // Tags and tunnel headers move a frame off the start of its line.
+        let end = bytes.as_ptr().addr() % CACHE_LINE + bytes.len().min(2 * CACHE_LINE);
+        if end > CACHE_LINE {
+            line(CACHE_LINE);
+            if end > 2 * CACHE_LINE {
+                line(2 * CACHE_LINE);
+            }
+        }
     }
 }
 

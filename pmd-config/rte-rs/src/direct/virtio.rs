@@ -8,7 +8,7 @@ use std::sync::atomic::Ordering::{Acquire, Relaxed, Release, SeqCst};
 use std::sync::atomic::{AtomicU16, AtomicU32, AtomicU64, fence};
 use std::{fmt, io};
 
-use super::{BATCH, Batch, CACHE_LINE, Port, Reader, Writer, prefetch_buffer, prefetch_frame};
+use super::{Access, BATCH, Batch, CACHE_LINE, Port, Reader, Writer};
 use crate::SharedMemory;
 
 const SLOTS: usize = VirtioLayout::SLOTS as usize;
@@ -211,10 +211,10 @@ impl Port for VirtioDriver {
         let mut batch = Batch::EMPTY;
         let buffers = batch.gather(count, |index| {
             let start = queue.frame(queue.used(index).0).as_ptr();
-            prefetch_buffer(start, room.into());
             // SAFETY: within the buffer's room, and ours until `offer`.
             Some(unsafe { slice::from_raw_parts_mut(start, room.into()) })
         });
+        Access::Write.begin(buffers);
         write(buffers);
         for (index, frame) in buffers.iter().enumerate() {
             let descriptor = &queue.rings().descriptors[usize::from(queue.used(index).0)];
@@ -235,10 +235,10 @@ impl Port for VirtioDriver {
             let (id, len) = queue.used(index);
             let start = queue.frame(id).as_ptr();
             let len = len.saturating_sub(HEADER_LEN).min(queue.room.into()) as usize;
-            prefetch_frame(start, len);
             // SAFETY: within the buffer's room, and ours until `offer`.
             Some(unsafe { slice::from_raw_parts(start, len) })
         });
+        Access::Read.begin(frames);
         read(frames);
         queue.offer(count);
         count
