@@ -10,7 +10,7 @@ use bridge_model::types::InterfaceId;
 use crate::counters::Note;
 
 /// Frames that are received, processed and sent at a time.
-pub const BURST: usize = 32;
+pub const BURST: usize = 64;
 
 /// Up to [`BURST`] frames.
 pub type FrameBurst<F> = ArrayVec<F, BURST>;
@@ -37,6 +37,12 @@ pub trait Frame: Sized {
     /// The frame is longer than one buffer, and so than any MTU. Asked only of one that is not
     /// contiguous.
     fn exceeds_buffer(&self) -> bool {
+        false
+    }
+
+    /// The device has found the checksum of the outermost UDP or TCP header to be right.
+    #[inline]
+    fn is_checksum_verified(&self) -> bool {
         false
     }
 

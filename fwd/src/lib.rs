@@ -26,6 +26,7 @@ mod learner;
 mod live;
 pub mod mac;
 pub mod neighbors;
+mod pause;
 mod pipeline;
 mod publication;
 mod storm;
@@ -47,5 +48,6 @@ pub use learner::{
     MAX_MOVES, QUIET, Record, Released, Shared, Step, Turn,
 };
 pub use live::Live;
+pub use pause::Pause;
 pub use pipeline::{Worker, WorkerParts};
 pub use publication::{ImageReceiver, Publisher, publication};

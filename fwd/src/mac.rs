@@ -55,7 +55,7 @@ pub use age::{AgeClock, AgeEpoch, AgeTable, Clock};
 pub use kernel::{Avx2, Avx512};
 pub use kernel::{Burst, Isa, Kernel, Scalar};
 pub use permute::Seed;
-pub(crate) use steady::{Sighting, Unchanged};
+pub(crate) use steady::{Home, Identity, Suggestion, Unchanged};
 pub use table::{Hashed, Hit, MacTable, TableError};
 pub use writer::{
     EntryView, GrowthStage, LearnEvent, Learned, MacWriter, Refusal, Statistics, SweepProgress,

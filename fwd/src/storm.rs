@@ -23,6 +23,7 @@ pub(crate) enum StormKind {
 
 impl StormKind {
     /// That of a frame which is flooded.
+    #[inline]
     pub(crate) const fn of(parsed: &Parsed) -> Self {
         if parsed.is_broadcast() {
             Self::Broadcast

@@ -22,4 +22,5 @@ pub use past::PastCounts;
 pub use shared::WorkerCounters;
 pub use slots::{CounterLayout, CounterSlots, Owner, PortSlot, TrunkBlock};
 pub use snapshot::{Accounting, Lost, PortSnapshot, Snapshot, Traffic, VidSnapshot};
+pub(crate) use writer::VidCounters;
 pub use writer::{CounterWriter, counters};

@@ -19,9 +19,13 @@ impl Note {
         Self(u64::from(octets) << 48 | counters)
     }
 
-    /// Everything but the length.
-    pub(crate) const fn counters(self) -> u64 {
-        self.0 & 0xffff_ffff_ffff
+    /// The bits in which the counters of these frames differ from its own, and the sum of their lengths.
+    #[inline]
+    pub(crate) fn compare(self, notes: &[Self]) -> (u64, u64) {
+        let (differ, octets) = notes.iter().fold((0, 0), |(differ, octets), note| {
+            (differ | (note.0 ^ self.0), octets + note.octets())
+        });
+        (differ & 0xffff_ffff_ffff, octets)
     }
 
     pub(crate) const fn octets(self) -> u64 {

@@ -106,9 +106,7 @@ impl CounterWriter {
     /// Counts one dropped frame. True: the control side wants to see such a frame.
     #[inline]
     pub(crate) fn dropped(&mut self, slot: PortSlot, reason: DropReason) -> bool {
-        let port = self.port(slot);
-        port.ended = true;
-        port.drops[reason.index()] += 1;
+        self.dropped_unsampled(slot, reason, 1);
         let bit = 1 << reason.index();
         match self.shared.armed.get(slot.index()) {
             Some(mask) if mask.load(Ordering::Relaxed) & bit != 0 => {
@@ -117,6 +115,14 @@ impl CounterWriter {
             }
             _ => false,
         }
+    }
+
+    /// Counts dropped frames of which none is offered as a sample.
+    #[inline]
+    pub(crate) fn dropped_unsampled(&mut self, slot: PortSlot, reason: DropReason, frames: u32) {
+        let port = self.port(slot);
+        port.ended = true;
+        port.drops[reason.index()] += frames;
     }
 
     /// Counts one frame that the control plane took.
@@ -163,30 +169,21 @@ impl CounterWriter {
     /// Per-VID counters of frames that came in.
     #[inline]
     pub(crate) fn received_vid(&self, index: u32, frames: u64, octets: u64) {
-        if let Some(vid) = self.vid(index) {
-            vid.rx_frames.add(frames);
-            vid.rx_octets.add(octets);
-        }
+        self.vids().received(index, frames, octets);
     }
 
-    /// Per-VID counters of frames that a device took. Index 0 is that of ports without VIDs.
     #[inline]
-    pub(crate) fn sent_vid(&self, index: u32, frames: u64, octets: u64) {
-        if index != 0
-            && let Some(vid) = self.vid(index)
-        {
-            vid.tx_frames.add(frames);
-            vid.tx_octets.add(octets);
-        }
+    pub(crate) fn vids(&self) -> VidCounters<'_> {
+        VidCounters(self.shared.vids.get(1..).unwrap_or_default())
     }
 
-    /// Counts a frame that storm control has refused. Index 0 is that of ports without VIDs.
-    #[cold]
-    pub(crate) fn storm_vid(&self, way: StormWay, index: u32) {
+    /// Counts frames that storm control has refused. Index 0 is that of ports without VIDs.
+    #[inline]
+    pub(crate) fn storm_vid(&self, way: StormWay, index: u32, frames: u32) {
         if index != 0
             && let Some(storm) = self.shared.storms.get(index as usize)
         {
-            storm.0[way as usize].add(1);
+            storm.0[way as usize].add(frames.into());
         }
     }
 
@@ -195,11 +192,6 @@ impl CounterWriter {
         if let Some(unknown) = self.shared.unknown.get(index as usize) {
             unknown.add(1);
         }
-    }
-
-    #[inline]
-    fn vid(&self, index: u32) -> Option<&VidBlock> {
-        self.shared.vids.get(index as usize)
     }
 
     /// Publishes what changed since the last time, unless a reader is at work: then at the end of
@@ -241,6 +233,40 @@ impl CounterWriter {
             self.shared.learn_events_lost.set(self.lost.learn_events);
             self.shared.snoops_lost.set(self.lost.snoops);
             self.shared.samples_lost.set(self.lost.samples);
+        }
+    }
+}
+
+/// The per-VID counters by value, so that a loop keeps them in registers. The default counts nothing, nor does
+/// index 0, which is that of ports without VIDs.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct VidCounters<'w>(&'w [VidBlock]);
+
+impl VidCounters<'_> {
+    /// Counts frames that came in.
+    #[inline]
+    pub(crate) fn received(self, index: u32, frames: u64, octets: u64) {
+        self.with(index, |vid| {
+            vid.rx_frames.add(frames);
+            vid.rx_octets.add(octets);
+        });
+    }
+
+    /// Counts frames that a device took.
+    #[inline]
+    pub(crate) fn sent(self, index: u32, frames: u64, octets: u64) {
+        self.with(index, |vid| {
+            vid.tx_frames.add(frames);
+            vid.tx_octets.add(octets);
+        });
+    }
+
+    #[inline]
+    fn with(self, index: u32, count: impl FnOnce(&VidBlock)) {
+        // The blocks begin with index 1, so that one comparison leaves out 0, too.
+        let at = (index as usize).wrapping_sub(1);
+        if at < self.0.len() {
+            count(&self.0[at]);
         }
     }
 }

@@ -19,7 +19,7 @@ pub(crate) struct ClassWord(u32);
 /// came in by: 16 octets, so that a frame touches one line of its trunk's table (64 KiB, of which
 /// only the VIDs in use are read) and nothing of the domain or the member itself.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-#[repr(align(16))]
+#[repr(C, align(16))]
 pub(crate) struct ClassEntry {
     pub(crate) word: ClassWord,
     pub(crate) members: MemberRange,
@@ -29,6 +29,8 @@ pub(crate) struct ClassEntry {
     pub(crate) group: u16,
     /// What other hosts are told of it; of a frame that came by a tunnel, what its host says.
     pub(crate) mark: Mark,
+    /// 0. Padding in its place would keep [`wide`](Self::wide) from being two loads.
+    pub(crate) spare: u8,
 }
 
 const _: () = assert!(size_of::<ClassEntry>() == 16, "four to a cache line");
@@ -38,7 +40,14 @@ impl ClassEntry {
 
     /// A class that leads to no domain.
     pub(crate) const fn without(word: ClassWord) -> Self {
-        Self { word, members: MemberRange::EMPTY, vid_counter: 0, group: 0, mark: Mark::NONE }
+        Self {
+            word,
+            members: MemberRange::EMPTY,
+            vid_counter: 0,
+            group: 0,
+            mark: Mark::NONE,
+            spare: 0,
+        }
     }
 
     /// The class of frames that an interface takes for `member`.
@@ -50,13 +59,74 @@ impl ClassEntry {
     ) -> Self {
         // They have not come by a tunnel, even if that is the way back.
         let group = if member.group() == TUNNEL_GROUP { 0 } else { member.group() };
-        Self { word, members, vid_counter: member.vid_counter(), group, mark: Mark::from(segment) }
+        Self {
+            word,
+            members,
+            vid_counter: member.vid_counter(),
+            group,
+            mark: Mark::from(segment),
+            spare: 0,
+        }
     }
 
     /// The VID of the place that a frame came in by, 0 for none.
     #[inline]
     pub(crate) const fn vid(self) -> u16 {
         (self.vid_counter & 0xfff) as u16
+    }
+
+    #[inline]
+    pub(crate) const fn wide(&self) -> WideClass {
+        WideClass([
+            self.word.0 as u64 | (self.members.0 as u64) << 32,
+            self.vid_counter as u64
+                | (self.group as u64) << 32
+                | (self.mark.0 as u64) << 48
+                | (self.spare as u64) << 56,
+        ])
+    }
+}
+
+/// A [`ClassEntry`] for vector code, in which fields of different widths would cost shuffles.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct WideClass(pub(crate) [u64; 2]);
+
+impl WideClass {
+    #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "each field has its own bits")]
+    pub(crate) const fn entry(self) -> ClassEntry {
+        let [first, second] = self.0;
+        ClassEntry {
+            word: ClassWord(first as u32),
+            members: MemberRange((first >> 32) as u32),
+            vid_counter: second as u32,
+            group: (second >> 32) as u16,
+            mark: Mark((second >> 48) as u8),
+            spare: (second >> 56) as u8,
+        }
+    }
+
+    /// The number of the member that the frame came in by.
+    #[inline]
+    pub(crate) const fn member(self) -> u64 {
+        self.0[0] >> MEMBER_SHIFT & 0xfff
+    }
+
+    /// As [`MemberRange::index`].
+    #[inline]
+    pub(crate) const fn index(self, number: u64) -> u64 {
+        let is_within = number.cast_signed() <= (self.0[0] >> 52).cast_signed();
+        (self.0[0] >> 32 & 0xf_ffff) + if is_within { number } else { 0 }
+    }
+
+    #[inline]
+    pub(super) const fn group(self) -> u64 {
+        self.0[1] >> 32 & 0xffff
+    }
+
+    #[inline]
+    pub(crate) const fn mark(self) -> u64 {
+        self.0[1] >> 48 & 0xff
     }
 }
 

@@ -17,13 +17,13 @@ use crate::live::NO_LEASE;
 /// An aggregation to send by.
 #[derive(Clone, Debug)]
 pub(crate) struct LagImage {
-    cell: Arc<LagCell>,
+    pub(crate) cell: Arc<LagCell>,
     /// The largest layer 3 packet that every member takes, in octets.
-    mtu: u16,
+    pub(crate) mtu: u16,
     /// Other hosts have links in it, too.
     is_shared: bool,
     /// This host has more than one link in it: with one, every flow goes the same way.
-    has_choice: bool,
+    pub(crate) has_choice: bool,
 }
 
 impl LagImage {

@@ -3,14 +3,14 @@
 use bridge_model::compile::{Redirect, TUNNEL_GROUP};
 use bridge_model::types::{InterfaceId, SegmentId, Tpid, VlanId, Vni};
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, has_tag_at};
-use wire::tunnel::Mark;
+use wire::tunnel::{Mark, VXLAN_FLAG_VNI};
 
-use super::ClassEntry;
+use super::{ClassEntry, WideClass};
 use crate::counters::{PortSlot, WITHOUT_LEASE};
 
 /// How a frame leaves towards a member.
 #[derive(Clone, Copy, Debug)]
-#[repr(align(16))]
+#[repr(C, align(16))]
 pub(crate) struct MemberImage {
     pub(crate) push: Push,
     interface: u16,
@@ -217,6 +217,61 @@ impl MemberImage {
     #[inline]
     pub(crate) const fn counters(&self) -> u64 {
         self.counters & 0xffff_ffff_ffff
+    }
+
+    #[inline]
+    pub(crate) const fn wide(&self) -> WideMember {
+        let way = self.push.0 as u64 | (self.interface as u64) << 32 | (self.group as u64) << 48;
+        WideMember([way, self.counters])
+    }
+}
+
+/// A [`MemberImage`] for vector code, in which fields of different widths would cost shuffles.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct WideMember(pub(crate) [u64; 2]);
+
+impl WideMember {
+    #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "each field has its own bits")]
+    pub(crate) const fn image(self) -> MemberImage {
+        let [way, counters] = self.0;
+        MemberImage {
+            push: Push(way as u32),
+            interface: (way >> 32) as u16,
+            group: (way >> 48) as u16,
+            counters,
+        }
+    }
+
+    /// True wherever [`MemberImage::is_beyond_horizon`] is, and hardly ever elsewhere.
+    #[inline]
+    #[expect(clippy::needless_bitwise_bool, reason = "a branch would end the vector code")]
+    pub(crate) const fn may_be_beyond_horizon(self, class: WideClass) -> bool {
+        let (group, segment) = (self.0[0] >> 48, SEGMENTS as u64 | class.mark() & 0x7f);
+        (class.group() != 0) & ((group == class.group()) | (group == segment))
+    }
+
+    /// [`Push::outer`] as a little-endian word.
+    #[inline]
+    pub(crate) const fn tag(self, tci: u16) -> u64 {
+        let tpid = if self.0[0] & 1 << 12 == 0 { 0x0081 } else { 0xa888 };
+        tpid | (self.0[0] & 0xfff | tci as u64 & 0xf000).swap_bytes() >> 32
+    }
+
+    /// Of a tunnel: the VXLAN header of a frame that came in by `class`, as a little-endian word.
+    #[inline]
+    pub(crate) const fn vxlan_word(self, class: WideClass) -> u64 {
+        ((self.0[0] & 0xff_ffff) << 8 | class.mark()).swap_bytes() | VXLAN_FLAG_VNI as u64
+    }
+
+    /// The same for members whose frames one loop can make ready: those behind interfaces that push as many tags,
+    /// those that do so behind one aggregation, or tunnels that clamp, or do not. The low 24 bits are 0.
+    #[inline]
+    pub(crate) const fn kind(self) -> u64 {
+        const COUNT: u64 = 3 << 30;
+        let way = self.0[0];
+        let is_lag = way & 0xff00 << 32 == (LAG as u64) << 32;
+        way & if is_lag { COUNT | 0xffff << 32 } else { COUNT | 1 << 24 }
     }
 }
 

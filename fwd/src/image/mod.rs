@@ -43,10 +43,10 @@ use crate::mac::{AgeTable, MacTable};
 use crate::storm::StormImage;
 
 pub use build::ImageParts;
-pub(crate) use class::{ClassEntry, ClassKind, ClassTable, ClassWord, MemberRange};
+pub(crate) use class::{ClassEntry, ClassKind, ClassTable, ClassWord, MemberRange, WideClass};
 pub use error::ImageError;
 pub(crate) use lag::{LagImage, LagMemberImage};
-pub(crate) use member::{MemberImage, Push};
+pub(crate) use member::{MemberImage, Push, WideMember};
 pub(crate) use peer::{Format, PathImage, PeerImage};
 pub(crate) use underlay::{LinkImage, SourceImage, UnderlayImage, VniImage};
 
@@ -321,7 +321,7 @@ impl Image {
         let members = self.fid(word.fid()).members;
         let member = self.member(members, word.member()).unwrap_or(&MemberImage::UNUSED);
         let (vid_counter, group) = (member.vid_counter(), member.group());
-        ClassEntry { word, members, vid_counter, group, mark: Mark::NONE }
+        ClassEntry { word, members, vid_counter, group, mark: Mark::NONE, spare: 0 }
     }
 
     /// The members that a frame which came in by `class` is flooded to: the [others](Self::others) that it

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use bridge_model::compile::{Encapsulation, PathTable, PeerTable, UnderlayLinkTable};
 use bridge_model::topology::{Fragmentation, IpFamily, SendsTo, TunnelDscp};
 use bridge_model::types::InterfaceId;
+use wire::checksum;
 use wire::ip::{ETHER_TYPE_IPV4, ETHER_TYPE_IPV6, PROTOCOL_GRE, PROTOCOL_UDP};
 use wire::tunnel::{GRE_ETHERNET, GRE_FLAG_KEY, Mark, VXLAN_FLAG_VNI};
 
@@ -107,6 +108,8 @@ pub(crate) struct PathImage {
     /// Who is asked for the destination address.
     pub(crate) next_hop: Arc<NextHop>,
     pub(crate) format: Format,
+    /// The checksum of the IPv4 header as it stands here, as a little-endian word.
+    pub(crate) ip_checksum: u16,
 }
 
 const _: () = assert!(size_of::<PathImage>() == 128, "two cache lines");
@@ -169,6 +172,12 @@ impl PeerImage {
         vni | u32::from(mark.0 & self.mark_mask) << 24
     }
 
+    /// What it gets of a [VXLAN header with the whole mark](super::WideMember::vxlan_word).
+    #[inline]
+    pub(crate) fn vxlan_word(&self, word: u64) -> u64 {
+        word & (u64::from(self.mark_mask) << 56 | u64::MAX >> 8)
+    }
+
     /// The way of a flow; `None` if there is no route.
     #[inline]
     pub(crate) fn path(&self, hash: u16) -> Option<&PathImage> {
@@ -225,6 +234,7 @@ impl PathImage {
         }
         let mut sum = Words::default();
         sum.octets(header.get(ip_at..)?);
+        let ip_checksum = checksum::internet(header.get(ip_at..)?).swap_bytes();
         match peer.encapsulation {
             Encapsulation::Vxlan { port, .. } => {
                 header.extend([0, 0]);
@@ -248,6 +258,7 @@ impl PathImage {
             ip_sum: sum.0,
             next_hop: cells.next_hop((link.interface, link.vlan, path.next_hop)),
             format,
+            ip_checksum,
         })
     }
 }

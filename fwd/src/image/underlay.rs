@@ -168,6 +168,7 @@ impl VniImage {
             vid_counter: 0,
             group: bridge_model::compile::TUNNEL_GROUP,
             mark: Mark::NONE,
+            spare: 0,
         }
     }
 }
@@ -306,17 +307,31 @@ impl UnderlayImage {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "in the loop over a burst")]
     pub(crate) fn vni(&self, vni: u32) -> Option<&VniImage> {
+        self.find_vni(vni & VNI, VNI).filter(|image| image.key != 0)
+    }
+
+    /// The same if it is up.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "in the loop over a burst")]
+    pub(crate) fn vni_if_up(&self, vni: u32) -> Option<&VniImage> {
+        self.find_vni(vni & VNI | UP, VNI | UP)
+    }
+
+    /// The place whose key has these `bits` as `wanted`.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "in the loop over a burst")]
+    fn find_vni(&self, wanted: u32, bits: u32) -> Option<&VniImage> {
         let places = self.vnis.len();
-        let mut at = place(u64::from(vni & VNI), places);
+        let mut at = place(u64::from(wanted & VNI), places);
         loop {
             let image = self.vnis.get(at)?;
-            if image.key == 0 {
-                return None;
-            }
-            if (image.key ^ vni) & VNI == 0 {
+            if image.key & bits == wanted {
                 return Some(image);
             }
             std::hint::cold_path();
+            if image.key == 0 {
+                return None;
+            }
             at = (at + 1) & (places - 1);
         }
     }
@@ -348,9 +363,9 @@ impl UnderlayImage {
 /// stranger may choose, ends after a few steps, too.
 #[inline]
 fn place(key: u64, places: usize) -> usize {
-    let hash = key.wrapping_mul(0x9e37_79b9_7f4a_7c15);
-    let hash = (hash >> 32) as usize;
-    hash & places.wrapping_sub(1)
+    // The upper bits of the product spread consecutive keys without collisions.
+    let hash = (key ^ key >> 32).wrapping_mul(0x61c8_8647) & 0xffff_ffff;
+    ((hash * places as u64) >> 32) as usize
 }
 
 /// Places for `count` keys: a power of two, at most half of them in use.

@@ -56,9 +56,9 @@ impl AgeEpoch {
     }
 }
 
-/// What the clock of a learning domain said at one instant.
-#[derive(Clone, Copy, Debug)]
-pub struct Clock(pub(super) u16);
+/// What the clock of a learning domain said at one instant: 16 bits, in a word as wide as keys.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct Clock(u64);
 
 impl Clock {
     /// The number of a key's step at that instant, in a word as wide as keys.
@@ -66,7 +66,7 @@ impl Clock {
     #[expect(clippy::inline_always, reason = "vectorised in the caller's loop")]
     pub(super) fn step(self, key: Hashed) -> u64 {
         // The carry out of 16 bits goes with the higher bits.
-        let units = u64::from(self.0) + (key.0 >> 32 & u64::from(AgeTable::PHASE));
+        let units = self.0 + (key.0 >> 32 & u64::from(AgeTable::PHASE));
         units >> AgeTable::PHASE.count_ones() & 7
     }
 }
@@ -96,8 +96,11 @@ impl AgeTable {
     /// The clock of `fid` as it is now. A domain without a clock stands at step 0.
     #[inline]
     pub fn clock(&self, fid: Fid) -> Clock {
-        let clock = self.clocks.get(fid.index());
-        Clock(clock.map_or(0, |clock| clock.load(Ordering::Relaxed)))
+        let Some(clock) = self.clocks.get(fid.index()) else {
+            std::hint::cold_path();
+            return Clock(0);
+        };
+        Clock(clock.load(Ordering::Relaxed).into())
     }
 }
 

@@ -15,13 +15,12 @@
 
 use std::arch::asm;
 use std::arch::x86_64::{
-    __m256i, __m512i, _mm256_and_si256, _mm256_blend_epi32, _mm256_castsi256_pd,
-    _mm256_cmpeq_epi64, _mm256_movemask_pd, _mm256_or_si256, _mm256_set1_epi64x,
-    _mm256_setzero_si256, _mm256_testz_si256, _mm512_cmpeq_epi64_mask, _mm512_set1_epi64,
-    _mm512_testn_epi64_mask, _mm512_xor_si512,
+    __m256i, __m512i, _mm256_castsi256_ps, _mm256_cmpeq_epi64, _mm256_movemask_ps,
+    _mm256_packs_epi32, _mm256_permute4x64_epi64, _mm256_set1_epi64x, _mm512_cmpeq_epi64_mask,
+    _mm512_set1_epi64, _mm512_testn_epi64_mask, _mm512_xor_si512,
 };
 
-use super::bucket::{Bucket, LANES};
+use super::bucket::Bucket;
 use super::kernel::{BucketRef, Burst, Kernel, Probe};
 use super::word::IDENTITY;
 
@@ -126,19 +125,21 @@ impl Kernel for Avx512 {
     }
 }
 
-/// The line of a bucket in two halves.
+/// The identities in the line of a bucket, in two halves.
 #[inline]
 #[target_feature(enable = "avx2")]
-fn halves(bucket: &Bucket) -> (__m256i, __m256i) {
+fn identities(bucket: &Bucket) -> (__m256i, __m256i) {
     let words = bucket.words().as_ptr();
+    let mask = _mm256_set1_epi64x(IDENTITY.cast_signed());
     let (low, high): (__m256i, __m256i);
     // SAFETY: `words` points at 64 readable bytes, aligned to 64 (`Bucket` is one aligned line), that
     // live as long as the borrow. The block only reads. Races are with atomic stores of aligned
     // 8-byte words, of which each is read whole (see above).
     unsafe {
         asm!(
-            "vmovdqa {low}, [{words}]",
-            "vmovdqa {high}, [{words} + 32]",
+            "vpand {low}, {mask}, [{words}]",
+            "vpand {high}, {mask}, [{words} + 32]",
+            mask = in(ymm_reg) mask,
             words = in(reg) words,
             low = out(ymm_reg) low,
             high = out(ymm_reg) high,
@@ -151,25 +152,40 @@ fn halves(bucket: &Bucket) -> (__m256i, __m256i) {
 #[inline]
 #[target_feature(enable = "avx2")]
 fn probe_avx2(bucket: &Bucket, identity: u64) -> u32 {
-    let (low, high) = halves(bucket);
     let wanted = _mm256_set1_epi64x(identity.cast_signed());
-    let mask = _mm256_set1_epi64x(IDENTITY.cast_signed());
-    let same = |half| {
-        let equal = _mm256_cmpeq_epi64(_mm256_and_si256(half, mask), wanted);
-        _mm256_movemask_pd(_mm256_castsi256_pd(equal)).cast_unsigned()
-    };
-    (same(low) | same(high) << (LANES / 2)) & SLOTS
+    let (low, high) = identities(bucket);
+    let equal =
+        _mm256_packs_epi32(_mm256_cmpeq_epi64(low, wanted), _mm256_cmpeq_epi64(high, wanted));
+    // Packing leaves the lanes in the order 0 1 4 5 2 3 6 7.
+    slots(_mm256_permute4x64_epi64::<0b11_01_10_00>(equal))
 }
 
 #[inline]
 #[target_feature(enable = "avx2")]
 fn holds_avx2(bucket: &Bucket, word: u64) -> bool {
     let wanted = _mm256_set1_epi64x(word.cast_signed());
-    let (low, high) = halves(bucket);
-    // Lane 0 is not a slot.
-    let low = _mm256_blend_epi32::<3>(_mm256_cmpeq_epi64(low, wanted), _mm256_setzero_si256());
-    let equal = _mm256_or_si256(low, _mm256_cmpeq_epi64(high, wanted));
-    _mm256_testz_si256(equal, equal) == 0
+    let words = bucket.words().as_ptr();
+    let (low, high): (__m256i, __m256i);
+    // SAFETY: as for `identities`.
+    unsafe {
+        asm!(
+            "vpcmpeqq {low}, {wanted}, [{words}]",
+            "vpcmpeqq {high}, {wanted}, [{words} + 32]",
+            wanted = in(ymm_reg) wanted,
+            words = in(reg) words,
+            low = out(ymm_reg) low,
+            high = out(ymm_reg) high,
+            options(nostack, preserves_flags, readonly),
+        );
+    }
+    slots(_mm256_packs_epi32(low, high)) != 0
+}
+
+/// A bit for each of eight comparisons but that of the meta word.
+#[inline]
+#[target_feature(enable = "avx2")]
+fn slots(equal: __m256i) -> u32 {
+    _mm256_movemask_ps(_mm256_castsi256_ps(equal)).cast_unsigned() & SLOTS
 }
 
 /// The line of a bucket.
@@ -178,7 +194,7 @@ fn holds_avx2(bucket: &Bucket, word: u64) -> bool {
 fn line(bucket: &Bucket) -> __m512i {
     let words = bucket.words().as_ptr();
     let line: __m512i;
-    // SAFETY: as for `halves`.
+    // SAFETY: as for `identities`.
     unsafe {
         asm!(
             "vmovdqa64 {line}, [{words}]",

@@ -6,25 +6,28 @@
 use bridge_model::types::{Fid, MemberId};
 
 use super::age::Clock;
+use super::bucket::{Bucket, LANES};
 use super::kernel::{self, BucketRef, Kernel};
 use super::kernel_memory::Lines;
 use super::permute::Seed;
-use super::table::{Hashed, suggested};
-use super::word::{IDENTITY, Word};
+use super::table::Hashed;
+use super::word::Word;
+use crate::sync::{Ordering, fence};
 
-/// Where and when a station was seen, in a word as wide as its address: `0:16 | clock:16 | member:16 | fid:16`.
+/// What the entry of a key is known by in its home bucket.
 #[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Sighting(u64);
+pub(crate) struct Identity(u64);
 
-impl Sighting {
-    #[inline(always)]
-    pub(crate) fn new(fid: Fid, member: MemberId, now: Clock) -> Self {
-        Self(u64::from(now.0) << 32 | u64::from(member.0) << 16 | u64::from(fid.0))
-    }
+/// The word of a slot that may be the entry of a key. The default is an empty slot.
+#[derive(Clone, Copy, Debug, Default)]
+pub(crate) struct Suggestion(u64);
 
+impl Suggestion {
+    /// The number of the member that the station is behind; 0, which leads nowhere, if this is not its entry.
     #[inline(always)]
-    const fn part(self, number: u32) -> u16 {
-        (self.0 >> (16 * number) & 0xffff) as u16
+    pub(crate) fn member(self, identity: Identity) -> u64 {
+        let word = Word(self.0);
+        u64::from(word.member().0) & u64::from(word.identity() == identity.0).wrapping_neg()
     }
 }
 
@@ -41,21 +44,25 @@ pub(crate) struct Keys {
 }
 
 impl Keys {
-    /// The key of an address in the learning domain of a sighting.
+    /// The key of an address in a learning domain.
     #[inline(always)]
-    pub(crate) fn hash(&self, seen: Sighting, mac: u64) -> Hashed {
-        Hashed::new(&self.seed, Fid(seen.part(0)), mac)
+    pub(crate) fn hash(&self, fid: Fid, mac: u64) -> Hashed {
+        Hashed::new(&self.seed, fid, mac)
     }
 
-    /// The entry of a station to which this sighting is no news.
     #[inline(always)]
-    pub(crate) fn unchanged(&self, key: Hashed, seen: Sighting) -> Unchanged {
-        let step = Clock(seen.part(2)).step(key);
-        Unchanged(Word::heard(key.0 & self.identity, MemberId(seen.part(1)), step).0)
+    pub(crate) fn identity(&self, key: Hashed) -> Identity {
+        Identity(key.0 & self.identity)
+    }
+
+    /// The entry of a station of which it is no news that it is behind `member` now.
+    #[inline(always)]
+    pub(crate) fn unchanged(&self, key: Hashed, member: MemberId, now: Clock) -> Unchanged {
+        Unchanged(Word::heard(key.0 & self.identity, member, now.step(key)).0)
     }
 }
 
-/// One look into the home bucket of a key. "No" is never final: the entry may be in its other bucket.
+/// The home buckets of keys.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Homes<'t> {
     pub(super) lines: Lines<'t>,
@@ -63,24 +70,49 @@ pub(crate) struct Homes<'t> {
     pub(super) identity: u64,
 }
 
-impl Homes<'_> {
+impl<'t> Homes<'t> {
+    #[inline(always)]
+    pub(crate) fn of(self, key: Hashed) -> Home<'t> {
+        Home(self.lines.get(key.0))
+    }
+
+    /// Whether the home bucket proves that the key has no entry, by the same steps as
+    /// [`MacTable::find`](super::MacTable::find).
+    #[inline(always)]
+    pub(crate) fn lack<K: Kernel>(self, kernel: K, key: Hashed) -> bool {
+        let home = self.lines.get(key.0);
+        let before = home.meta();
+        if before.overflows(key.class())
+            || kernel.probe(BucketRef(home), key.0 & self.identity) != 0
+        {
+            return false;
+        }
+        fence(Ordering::Acquire);
+        home.meta() == before
+    }
+}
+
+/// One look into the home bucket of a key. "No" is never final: the entry may be in its other bucket.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Home<'t>(&'t Bucket);
+
+impl Home<'_> {
     /// Brings the bucket near.
     #[inline(always)]
-    pub(crate) fn prefetch(self, key: Hashed) {
-        kernel::prefetch(self.lines.get(key.0));
+    pub(crate) fn prefetch(self) {
+        kernel::prefetch(self.0);
     }
 
     /// Whether the entry says so; a static one never does.
     #[inline(always)]
-    pub(crate) fn says<K: Kernel>(self, kernel: K, key: Hashed, unchanged: Unchanged) -> bool {
-        kernel.holds(BucketRef(self.lines.get(key.0)), unchanged.0)
+    pub(crate) fn says<K: Kernel>(self, kernel: K, unchanged: Unchanged) -> bool {
+        kernel.holds(BucketRef(self.0), unchanged.0)
     }
 
-    /// Where the station is. Member 0, which leads nowhere, if an empty slot looks like its entry (one key in 2^47).
+    /// The slot with this identity, or else the last one, which spares a branch.
     #[inline(always)]
-    pub(crate) fn member<K: Kernel>(self, kernel: K, key: Hashed) -> Option<MemberId> {
-        let identity = key.0 & self.identity;
-        let (word, _) = suggested(kernel, self.lines.get(key.0), identity)?;
-        ((word.0 ^ identity) & IDENTITY == 0).then_some(word.member())
+    pub(crate) fn suggest<K: Kernel>(self, kernel: K, identity: Identity) -> Suggestion {
+        let slots = kernel.probe(BucketRef(self.0), identity.0) >> 1 | 1 << (LANES - 2);
+        Suggestion(self.0.slot(slots.trailing_zeros() as usize + 1).load(Ordering::Acquire))
     }
 }

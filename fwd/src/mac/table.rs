@@ -221,11 +221,7 @@ const BUCKET_OCTETS: u64 = 64;
 /// The first slot that the kernel takes for that of `identity`, and what is in it now.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "must be compiled for the caller's kernel")]
-pub(super) fn suggested<K: Kernel>(
-    kernel: K,
-    bucket: &Bucket,
-    identity: u64,
-) -> Option<(Word, &AtomicU64)> {
+fn suggested<K: Kernel>(kernel: K, bucket: &Bucket, identity: u64) -> Option<(Word, &AtomicU64)> {
     let lanes = kernel.probe(BucketRef(bucket), identity);
     if lanes == 0 {
         return None;

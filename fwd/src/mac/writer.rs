@@ -176,7 +176,7 @@ impl MacWriter {
     /// first when the table is larger than the caches.
     #[inline]
     pub fn prefetch(&self, event: &LearnEvent) {
-        self.newest().table.homes().prefetch(self.live.table.hash(event.fid, event.mac));
+        self.newest().table.homes().of(self.live.table.hash(event.fid, event.mac)).prefetch();
     }
 
     /// Takes in what a worker saw.

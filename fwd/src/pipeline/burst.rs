@@ -1,22 +1,23 @@
 //! The stages of a burst.
 
-use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
 
-use super::admit::Parsed;
 use super::control::Punt;
 use super::egress::{Aim, Egress, Ingress, Outgoing};
-use super::lookup::{self, Destination, Reporter};
-use super::ready::{NOT_READY, make_ready};
-use super::scratch::{Fate, GROUP, Leaving, Scratch};
-use super::suppress::suppress;
+use super::lanes::{Lanes, fill};
+use super::lookup::Reporter;
+use super::ready::{distribute_all, make_ready};
+use super::scratch::{Fate, Leaving, Scratch};
+use super::suppress::about_addresses;
+use super::unusual::Lookup;
 use super::{aftermath, decap, known, parse};
-use crate::frame::{BURST, Frame, FrameBurst, Io, Stage};
+use crate::frame::{BURST, FrameBurst, Io, Stage};
 use crate::image::{Image, InterfaceImage, MemberImage};
 use crate::live::Lease;
-use crate::mac::{Burst, Hashed, Kernel};
+use crate::mac::{Burst, Kernel};
+use crate::pause::Pause;
 use crate::publication::Installed;
-use crate::storm::{StormBuckets, StormKind, StormWay};
+use crate::storm::StormBuckets;
 
 /// One burst and all that it needs.
 pub(super) struct Job<'w, I: Io> {
@@ -32,11 +33,11 @@ pub(super) struct Job<'w, I: Io> {
 }
 
 impl<I: Io> Burst for Job<'_, I> {
-    type Output = ();
+    type Output = Pause;
 
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-    fn run<K: Kernel>(self, kernel: K) {
+    fn run<K: Kernel>(self, kernel: K) -> Pause {
         let Self { installed, reporter, punt, egress, scratch, io, interface, frames, now } = self;
         let Installed { image, storm } = installed;
         let image: &Image = image;
@@ -46,7 +47,7 @@ impl<I: Io> Burst for Job<'_, I> {
         let ports = [interface.untagged_port, interface.tagged_port];
         let ingress = Ingress { interface: id, ports, now };
 
-        scratch.fates = [Fate::FLOOD; BURST];
+        fill(&mut scratch.fates, frames.len(), Fate::FLOOD);
         let class = if interface.has_underlay {
             decap::classify(image, interface, frames, scratch, egress, &ingress)
         } else {
@@ -55,80 +56,98 @@ impl<I: Io> Burst for Job<'_, I> {
         if !scratch.leaving.is_empty() {
             let stage = Leave { punt, egress, io, interface, ingress };
             stage.run(scratch, frames);
+            if frames.is_empty() {
+                return Pause::NONE;
+            }
         }
         let stands_by = lease == Lease::Over && !interface.is_in_transit;
         if stands_by {
             scratch.stand_by(frames.len());
         }
         let (class, count) = (class.as_ref().filter(|_| !stands_by), frames.len().min(BURST));
-        known::note_sightings(image, scratch, (class, count), &egress.counters);
+        let counters = (!stands_by).then_some(&egress.counters);
+        known::note_clocks(image, scratch, (class, count), counters);
         if image.live.aftermath.is_watched() {
             aftermath::arrived(&image.live.aftermath, scratch, count);
         }
         io.passed(Stage::Classify);
 
-        let is_train = class.is_some() && !image.has_suppression && scratch.is_train(count);
-        let mut stage = Lookup { image, interface, storm: &mut *storm, reporter, egress, now };
-        let (mut next, mut end) = (0, if is_train { count.min(1) } else { count });
-        loop {
-            known::hash(&image.mac, scratch, end);
-            known::prefetch(&image.mac, scratch, 0..end.min(I::PREFETCH_AHEAD));
-            io.passed(Stage::Hash);
-            while next < end {
-                let unusual =
-                    known::find(kernel, &image.mac, scratch, next..end, I::PREFETCH_AHEAD);
-                let is_done = unusual > next && known::direct(image, scratch, class, next..unusual);
-                let first = if is_done && !image.has_suppression { unusual } else { next };
-                next = end.min(unusual + 1);
-                for index in first..next {
-                    if scratch.fates[index] == Fate::FLOOD {
-                        scratch.fates[index] = stage.lookup(kernel, scratch, index);
-                    }
-                    if image.has_suppression
-                        && let Some(frame) = frames.get_mut(index)
-                    {
-                        suppress(kernel, image, frame, (scratch, index), stage.egress, &ingress);
-                    }
-                }
+        let all = Lanes::all(count);
+        let questions =
+            if image.has_suppression { about_addresses(frames, scratch) } else { Lanes::NONE };
+        let class = class.filter(|_| questions == Lanes::NONE);
+        let (mut ready, mut counted) = (Lanes::NONE, Lanes::NONE);
+        let one = known::find(kernel, io, (image, interface), scratch, (class, count));
+        let waiting = if let Some((member, to)) = one {
+            io.passed(Stage::Lookup);
+            let longest = if to.is_local() { scratch.longest(count) } else { None };
+            if longest.is_some_and(|longest| to.takes(longest)) {
+                egress.forward_all(io, frames, &scratch.shapes, *to, &ingress);
+                return Pause::NONE;
             }
-            if end == count || scratch.follow_first(count) {
-                break;
+            fill(&mut scratch.fates, count, Fate::send(member));
+            if let Some((lag, longest)) = image.lag(to).zip(longest) {
+                ready = distribute_all((lag, to), frames, scratch, longest);
             }
-            end = count;
+            if ready == Lanes::NONE {
+                scratch.members.fill(count, to.wide().0);
+            }
+            all
+        } else {
+            let mut stage = Lookup::new(image, interface, storm, reporter, egress, &ingress);
+            let open = Lanes::select(count, |index| scratch.fates[index] == Fate::FLOOD);
+            let known = known::direct(image, scratch, count, open - questions);
+            let known = stage.run(kernel, frames, scratch, (open, known), questions);
+            io.passed(Stage::Lookup);
+            let refused = stage.refused;
+            counted = egress.count_refused(frames, scratch, refused, &ingress);
+            if counted == all {
+                io.release(frames);
+                return Pause::after_storm(interface, count);
+            }
+            known | note_members(image, scratch, all - known - refused)
+        };
+        if ready == Lanes::NONE && waiting != Lanes::NONE {
+            ready = make_ready(image, frames, scratch, waiting);
         }
-        io.passed(Stage::Lookup);
-
-        if class.is_some()
-            && let Some((member, longest)) = scratch.one_destination(frames.len())
-            && let Some(&to) = image.members.get(member)
-            && to.takes(longest)
-        {
-            return egress.forward_all(io, frames, &scratch.shapes, to, &ingress);
+        if ready != all || !egress.send_ready(io, frames, scratch, now) {
+            send_each(egress, io, (image, storm), (frames, scratch), (ready, counted), &ingress);
         }
-        make_ready(image, frames, scratch);
-        if !egress.send_ready(io, frames, scratch, now) {
-            send_each(egress, io, (image, storm), frames, scratch, &ingress);
-        }
+        Pause::NONE
     }
 }
 
-/// The end of stage 5 for a burst whose frames go different ways.
+/// Notes the members of those of these frames that are sent to one, and returns them.
+#[inline]
+fn note_members(image: &Image, scratch: &mut Scratch, lanes: Lanes) -> Lanes {
+    lanes.retain(|index| {
+        // Any other fate is greater than the index of every member.
+        let Some(to) = image.members.get(scratch.fates[index].member()) else { return false };
+        scratch.members.set(index, to.wide().0);
+        true
+    })
+}
+
+/// The end of stage 5 for a burst whose frames go different ways. Some are `ready` to leave, and some `counted` as
+/// dropped.
 #[inline(never)]
 fn send_each<I: Io>(
     egress: &mut Egress<I::Frame>,
     io: &mut I,
     (image, storm): (&Image, &mut StormBuckets),
-    frames: &mut FrameBurst<I::Frame>,
-    scratch: &Scratch,
+    (frames, scratch): (&mut FrameBurst<I::Frame>, &Scratch),
+    (ready, counted): (Lanes, Lanes),
     ingress: &Ingress,
 ) {
     for (index, frame) in frames.drain(..).enumerate().take(BURST) {
         let (fate, shape) = (scratch.fates[index], scratch.shapes[index]);
-        if scratch.exits[index] != NOT_READY {
+        if ready.contains(index) {
             egress.queue(io, frame, scratch.notes[index], scratch.exits[index], ingress.now);
+        } else if counted.contains(index) {
+            egress.discard(io, frame);
         } else if fate.is_send() {
             let to = image.members.get(fate.member()).unwrap_or(&MemberImage::UNUSED);
-            let class = &scratch.classes[index];
+            let class = &scratch.class(index).entry();
             let out = Outgoing { image, shape, class, to, ingress, flow: None, aim: Aim::Station };
             egress.forward_closely(io, frame, &out);
         } else if let Some(reason) = fate.reason() {
@@ -168,105 +187,5 @@ impl<I: Io> Leave<'_, I> {
                 }
             }
         }
-    }
-}
-
-/// Stage 4 for a frame of which something is unusual.
-struct Lookup<'s, F> {
-    image: &'s Image,
-    interface: &'s InterfaceImage,
-    storm: &'s mut StormBuckets,
-    reporter: &'s mut Reporter,
-    egress: &'s mut Egress<F>,
-    now: u64,
-}
-
-impl<F: Frame> Lookup<'_, F> {
-    /// What becomes of a frame that nothing has stopped yet.
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-    fn lookup<K: Kernel>(&mut self, kernel: K, scratch: &Scratch, index: usize) -> Fate {
-        if scratch.destination_macs[index] & GROUP != 0 {
-            return self.group(kernel, scratch, index);
-        }
-        if let Some(reason) = self.source(kernel, scratch, index) {
-            return Fate::drop(reason);
-        }
-        let keys = (scratch.sources[index], scratch.destinations[index]);
-        match lookup::destination(kernel, self.image, &scratch.classes[index], keys) {
-            Destination::Member(member) => Fate::send(member),
-            Destination::Drop(reason) => Fate::drop(reason),
-            Destination::Unknown => self.storm(&scratch.get(index)).map_or(Fate::FLOOD, Fate::drop),
-        }
-    }
-
-    /// A frame to a group address goes to all, within limits.
-    #[inline(never)]
-    fn group<K: Kernel>(&mut self, kernel: K, scratch: &Scratch, index: usize) -> Fate {
-        let parsed = scratch.get(index);
-        let reason = self.storm(&parsed).or_else(|| self.source(kernel, scratch, index));
-        reason.map_or(Fate::FLOOD, Fate::drop)
-    }
-
-    /// Notes that a station was heard. Of one that talks, that changes its entry once in many seconds.
-    #[inline(always)]
-    #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
-    fn source<K: Kernel>(
-        &mut self,
-        kernel: K,
-        scratch: &Scratch,
-        index: usize,
-    ) -> Option<DropReason> {
-        let (source, unchanged) = (scratch.sources[index], scratch.unchanged[index]);
-        if self.image.mac.homes().says(kernel, source, unchanged) {
-            return None;
-        }
-        self.changed_source(kernel, &scratch.get(index), source)
-    }
-
-    /// A source whose entry may have to change.
-    #[inline(never)]
-    fn changed_source<K: Kernel>(
-        &mut self,
-        kernel: K,
-        parsed: &Parsed,
-        source: Hashed,
-    ) -> Option<DropReason> {
-        match self.image.mac.find(kernel, source) {
-            _ if parsed.is_redirected() => None,
-            Some(hit) if hit.member() == parsed.class.word.member() => {
-                let age = self.image.ages.epoch(parsed.class.word.fid(), source);
-                if hit.is_stale(age) {
-                    hit.refresh(age);
-                }
-                None
-            }
-            hit => {
-                let counters = &mut self.egress.counters;
-                self.reporter.source(self.image, self.interface, parsed, hit, counters)
-            }
-        }
-    }
-
-    /// The reason to drop a frame that would be flooded beyond a limit.
-    #[inline(never)]
-    fn storm(&mut self, parsed: &Parsed) -> Option<DropReason> {
-        // Frames in tunnels have their limit where they leave.
-        let limits = if parsed.shape.has_own_port() {
-            0
-        } else {
-            self.interface.storm(parsed.shape.tagged())
-        };
-        let (kind, class) = (StormKind::of(parsed), &parsed.class);
-        let way = (StormWay::In, kind);
-        if limits == 0 || self.storm.admit(&self.image.storms, limits, way, class.vid(), self.now) {
-            return None;
-        }
-        self.egress.counters.storm_vid(StormWay::In, class.vid_counter);
-        Some(match kind {
-            StormKind::Broadcast => DropReason::StormBroadcast,
-            StormKind::Multicast => DropReason::StormMulticast,
-            StormKind::UnknownUnicast => DropReason::StormUnknown,
-        })
     }
 }

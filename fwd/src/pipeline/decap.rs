@@ -2,6 +2,7 @@
 //! then on frames of the burst like any others, at the place in it that they came at.
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
+use bridge_model::compile::TUNNEL_GROUP;
 use bridge_model::types::UnderlayId;
 use wire::ethernet::{ADDRESSES_LEN, MIN_FRAME_LEN, TAG_LEN};
 use wire::inner::inherit_ecn;
@@ -9,9 +10,10 @@ use wire::inner::inherit_ecn;
 use super::admit::{Admission, Shape, admit};
 use super::clamp::clamp_mss;
 use super::egress::{Egress, Ingress, Origin};
+use super::lanes::{Lanes, for_lanes};
 use super::parse::{HEAD, Head, Selector, classify_one, count_received, special, word};
 use super::quick::{Found, quick};
-use super::scratch::{Fate, Leaving, Scratch, for_lanes};
+use super::scratch::{Fate, Leaving, Scratch};
 use super::underlay::{Received, Tunnelled, admit_inner, receive};
 use super::vxlan;
 use crate::events::ProtocolEvent;
@@ -49,13 +51,16 @@ pub(super) fn classify<F: Frame>(
             scratch.destination_macs[index] = inner.dst;
             scratch.shapes[index] =
                 Shape::common(scratch.octets[index], None).for_port(found.slot());
+            let class = ClassEntry { group: TUNNEL_GROUP, mark: found.mark(), ..ClassEntry::NONE };
+            scratch.classes.0[1][index] = class.wide().0[1];
             *found = if inner.selector == Selector::UNTAGGED { *found } else { Found::NONE };
         },
     );
-    let mut left = enter(underlay, frames, &found, &mut scratch.classes);
-    while let Some(frame) = frames.get_mut(left.trailing_zeros() as usize) {
-        other(image, interface, frame, scratch, left.trailing_zeros() as usize, (egress, ingress));
-        left &= left - 1;
+    let mut left = enter(underlay, frames, &found, &mut scratch.classes.0[0]);
+    while let Some(index) = left.pop()
+        && let Some(frame) = frames.get_mut(index)
+    {
+        other(image, interface, frame, scratch, index, (egress, ingress));
     }
     count_received(interface, &scratch.shapes, frames.len(), &mut egress.counters);
     scratch.one_class(frames.len())
@@ -83,7 +88,7 @@ fn other_senders<F: Frame>(
     for (index, (frame, found)) in frames.iter().zip(found).enumerate() {
         if *found == Found::NONE
             && frame.is_contiguous()
-            && let Some(from) = quick(underlay, link, frame.bytes())
+            && let Some(from) = quick(underlay, link, frame)
             && let Some(inner) = frame.bytes().get(from.start()..from.start() + HEAD)
         {
             *found = from;
@@ -92,29 +97,40 @@ fn other_senders<F: Frame>(
     }
 }
 
-/// Takes frames out of their tunnels whose senders have a part in their bridges. The others, a bit each.
+/// Takes frames out of their tunnels whose senders have a part in their bridges, and notes the first words of their
+/// classes. Returns the others.
 #[inline(never)]
 fn enter<F: Frame>(
     underlay: &UnderlayImage,
     frames: &mut [F],
     found: &[Found; BURST],
-    classes: &mut [ClassEntry; BURST],
-) -> u32 {
-    let mut left = 0;
+    classes: &mut [u64; BURST],
+) -> Lanes {
+    let (mut left, mut unfinished) = (Lanes::NONE, Lanes::NONE);
     for (index, ((frame, found), class)) in frames.iter_mut().zip(found).zip(classes).enumerate() {
-        if let Some(vni) = underlay.vni(found.vni()).filter(|vni| vni.is_up())
+        if let Some(vni) = underlay.vni_if_up(found.vni())
             && let Some(member) = underlay.member(vni, found.column())
         {
-            *class = ClassEntry { mark: found.mark(), ..vni.class(member) };
-            frame.trim_front(found.start());
-            if frame.octets() < MIN_FRAME_LEN || vni.clamp_mtu != 0 {
+            *class = vni.class(member).wide().0[0];
+            if vni.clamp_mtu != 0 {
                 std::hint::cold_path();
-                finish(frame, vni.clamp_mtu);
+                unfinished.insert(index);
+            }
+            frame.trim_front(found.start());
+            if frame.octets() < MIN_FRAME_LEN {
+                std::hint::cold_path();
+                unfinished.insert(index);
             }
         } else {
             std::hint::cold_path();
-            left |= 1 << index;
+            left.insert(index);
         }
+    }
+    // A call would take registers from the loop above.
+    while let Some(index) = unfinished.pop()
+        && let Some(frame) = frames.get_mut(index)
+    {
+        finish(frame, underlay.vni(found[index].vni()).map_or(0, |vni| vni.clamp_mtu));
     }
     left
 }

@@ -26,6 +26,7 @@ use crate::image::{ClassEntry, Image, MemberImage};
 use crate::storm::{StormBuckets, StormKind, StormWay};
 
 pub(super) use gate::Gate;
+pub(super) use whole::retag_alike;
 
 /// Frames that wait for one device, with their notes at the same index.
 #[derive(Debug)]
@@ -358,7 +359,7 @@ impl<F: Frame> Egress<F> {
                 self.forward_copy(io, &frame, &mut out);
             } else {
                 self.counters.copied(1);
-                self.counters.storm_vid(StormWay::Out, to.vid_counter());
+                self.counters.storm_vid(StormWay::Out, to.vid_counter(), 1);
                 self.count_drop(&frame, DropReason::StormEgress, ingress.origin(shape).at(to));
             }
         }
@@ -366,7 +367,7 @@ impl<F: Frame> Egress<F> {
             return self.drop(io, frame, image.why_no_flood(*class), ingress.origin(shape));
         };
         if !admits(to) {
-            self.counters.storm_vid(StormWay::Out, to.vid_counter());
+            self.counters.storm_vid(StormWay::Out, to.vid_counter(), 1);
             return self.drop(io, frame, DropReason::StormEgress, ingress.origin(shape).at(to));
         }
         out.to = to;

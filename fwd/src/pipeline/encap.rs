@@ -32,10 +32,33 @@ impl Flow {
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "a loop over a burst is around it")]
     pub(crate) fn of(frame: &[u8], pop: usize) -> Self {
+        if let Some(flow) = Self::of_ipv4(frame, pop) {
+            return flow;
+        }
         Self::of_plain(frame, pop).unwrap_or_else(|| Self::of_any(frame, pop))
     }
 
-    /// The common cases: IPv4 without options, and IPv6, with both ports; a type without IP or MPLS.
+    /// The commonest case: IPv4 without options, with room for both ports.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "a loop over a burst is around it")]
+    pub(super) fn of_ipv4(frame: &[u8], pop: usize) -> Option<Self> {
+        let head = frame.get(..pop + HEADER_LEN + 24)?;
+        let (addresses, rest) = head.split_first_chunk::<ADDRESSES_LEN>()?;
+        let packet: &[u8; 24] = head.last_chunk()?;
+        if *rest.get(pop..)?.first_chunk()? != [0x08, 0x00] || packet[0] != 0x45 {
+            return None;
+        }
+        let mut hash = FlowHash::new();
+        let second = upper(*addresses.last_chunk()?) | about(0x0800, packet[9]);
+        hash.pair(u64::from_be_bytes(*addresses.first_chunk()?), second);
+        let is_fragment = u16::from_ne_bytes([packet[6], packet[7]]) & 0x3fff_u16.to_be() != 0;
+        let ports = upper(*packet.last_chunk()?);
+        let ports = if has_ports(packet[9]) && !is_fragment { ports } else { 0 };
+        hash.pair(u64::from_be_bytes(*packet[12..].first_chunk()?), ports);
+        Some(Self { hash: hash.finish(), class: packet[1] })
+    }
+
+    /// Other common cases: IPv6 with both ports; a type without IP or MPLS.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "a loop over a burst is around it")]
     fn of_plain(frame: &[u8], pop: usize) -> Option<Self> {
@@ -46,15 +69,6 @@ impl Flow {
         let mut hash = FlowHash::new();
         // The type and the first two octets of the packet.
         let word = u32::from_be_bytes(*rest.get(ADDRESSES_LEN..)?.first_chunk()?);
-        if word >> 8 == 0x08_0045 {
-            let packet: &[u8; 24] = rest.get(HEADER_LEN..)?.first_chunk()?;
-            hash.pair(first, second | about(0x0800, packet[9]));
-            let is_fragment = u16::from_be_bytes([packet[6], packet[7]]) & 0x3fff != 0;
-            let ports = upper(*packet[20..].first_chunk()?);
-            let ports = if has_ports(packet[9]) && !is_fragment { ports } else { 0 };
-            hash.pair(u64::from_be_bytes(*packet[12..].first_chunk()?), ports);
-            return Some(Self { hash: hash.finish(), class: packet[1] });
-        }
         match word >> 16 {
             0x86dd if word >> 12 & 15 == 6 => {
                 let packet: &[u8; 44] = rest.get(HEADER_LEN..)?.first_chunk()?;
@@ -214,23 +228,6 @@ pub(crate) fn encapsulate<F: Frame>(
     }
 }
 
-/// The same for VXLAN over IPv4 without extras. False as well, and nothing has happened, for any other tunnel.
-#[inline(always)]
-#[expect(clippy::inline_always, reason = "the body of a loop")]
-pub(super) fn wrap_plainly<F: Frame>(
-    frame: &mut F,
-    pop: usize,
-    to: (&PathImage, u64),
-    key: u32,
-    hash: u16,
-) -> bool {
-    match to.0.format {
-        Format::VxlanV4 => wrap::<F, VxlanV4, 50>(frame, pop, to, key, hash, Extras::NONE),
-        Format::VxlanV4Tagged => wrap::<F, VxlanV4, 54>(frame, pop, to, key, hash, Extras::NONE),
-        _ => false,
-    }
-}
-
 /// What only some tunnels want.
 #[derive(Clone, Copy, Debug)]
 struct Extras {
@@ -240,10 +237,6 @@ struct Extras {
     clamp: Option<u16>,
     /// The UDP checksum, with this sum of the pseudo header.
     checksum: Option<u32>,
-}
-
-impl Extras {
-    const NONE: Self = Self { class: 0, clamp: None, checksum: None };
 }
 
 /// The same for headers of `LEN` octets: all offsets are constants.
@@ -353,7 +346,7 @@ fn udp_checksum(headers: Option<&[u8; 16]>, inner: &[u8], pseudo: u32) -> u16 {
 /// The sum of 16-bit words in the machine's order: swapped, it is that of the network's (RFC 1071
 /// section 2(B)).
 #[inline]
-fn native_sum(bytes: &[u8]) -> u32 {
+pub(super) fn native_sum(bytes: &[u8]) -> u32 {
     let words = bytes.chunks_exact(4);
     let mut last = [0; 4];
     for (place, octet) in last.iter_mut().zip(words.remainder()) {
@@ -370,7 +363,7 @@ fn native_sum(bytes: &[u8]) -> u32 {
 
 /// A sum of few words as one.
 #[inline]
-const fn fold(sum: u32) -> u16 {
+pub(super) const fn fold(sum: u32) -> u16 {
     let sum = (sum & 0xffff) + (sum >> 16);
     let sum = (sum & 0xffff) + (sum >> 16);
     // Below 2^16 after two steps.

@@ -1,137 +1,202 @@
 //! Stage 3, and stage 4 for frames between known stations, which change nothing.
 //!
-//! Loops that do one thing each and call nothing, so that what they need stays in registers. Each stops at, or
-//! leaves out, a frame of which anything is unusual: that one gets [a lookup of its own](super::lookup).
+//! Loops that do one thing each and call nothing, so that what they need stays in registers. They leave
+//! out a frame of which anything is unusual: that one gets [a lookup of its own](super::unusual).
 #![expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 
-use std::ops::Range;
+use std::hint::select_unpredictable;
 
-use super::admit::Shape;
-use super::lookup::{Destination, toward};
-use super::scratch::{Fate, Scratch, are_alike, for_lanes, sum};
-use crate::counters::CounterWriter;
-use crate::frame::BURST;
-use crate::image::{ClassEntry, Image};
-use crate::mac::{Kernel, MacTable, Sighting};
+use bridge_model::types::MemberId;
 
-/// Counts so many frames for their VIDs, and notes where and when their sources were seen. `class` is that of all.
+use super::admit::{Parsed, Shape};
+use super::lanes::{Lanes, are_alike, fill, for_lanes, sum};
+use super::lookup::{Destination, Source, destination, judge, toward};
+use super::scratch::{Fate, Scratch};
+use crate::counters::{CounterWriter, VidCounters};
+use crate::frame::{BURST, Io, Stage};
+use crate::image::{ClassEntry, Image, InterfaceImage, MemberImage};
+use crate::mac::{AgeTable, Hashed, Home, Kernel, MacTable, Suggestion};
+
+/// Notes the age clocks of so many frames, and with `counters` counts them for their VIDs. `class` is that of all.
 #[inline(always)]
-pub(super) fn note_sightings(
+pub(super) fn note_clocks(
     image: &Image,
     scratch: &mut Scratch,
     (class, count): (Option<&ClassEntry>, usize),
-    counters: &CounterWriter,
+    counters: Option<&CounterWriter>,
 ) {
-    let Some(class) = class else { return note_each(image, scratch, count, counters) };
-    if class.vid_counter != 0 {
+    let Some(class) = class else {
+        let vids = counters.map(CounterWriter::vids).unwrap_or_default();
+        return note_each(&image.ages, scratch, count, vids);
+    };
+    if let Some(counters) = counters.filter(|_| class.vid_counter != 0) {
         let octets = sum(&scratch.shapes, count, Shape::octets);
         counters.received_vid(class.vid_counter, count as u64, octets);
     }
-    scratch.sightings.fill(sighting(image, class));
+    fill(&mut scratch.clocks, count, image.ages.clock(class.word.fid()));
 }
 
 #[inline(never)]
-fn note_each(image: &Image, scratch: &mut Scratch, count: usize, counters: &CounterWriter) {
+fn note_each(ages: &AgeTable, scratch: &mut Scratch, count: usize, vids: VidCounters<'_>) {
     for index in 0..count.min(BURST) {
-        let class = &scratch.classes[index];
-        scratch.sightings[index] = sighting(image, class);
-        if class.vid_counter != 0 && scratch.fates[index] == Fate::FLOOD {
-            counters.received_vid(class.vid_counter, 1, scratch.shapes[index].octets());
-        }
+        let class = scratch.class(index).entry();
+        scratch.clocks[index] = ages.clock(class.word.fid());
+        vids.received(class.vid_counter, 1, scratch.shapes[index].octets());
     }
 }
 
+/// Looks up so many frames. If they have one `class` and may all go to one member: its index and image. Otherwise
+/// `scratch` has their keys, and the numbers that were found.
 #[inline(always)]
-fn sighting(image: &Image, class: &ClassEntry) -> Sighting {
-    let fid = class.word.fid();
-    Sighting::new(fid, class.word.member(), image.ages.clock(fid))
+pub(super) fn find<'i, K: Kernel, I: Io>(
+    kernel: K,
+    io: &mut I,
+    (image, interface): (&'i Image, &InterfaceImage),
+    scratch: &mut Scratch,
+    (class, count): (Option<&ClassEntry>, usize),
+) -> Option<(usize, &'i MemberImage)> {
+    let place = |to| match to {
+        Destination::Member(index) => Some((index, image.members.get(index)?)),
+        Destination::Unknown | Destination::Drop(_) => None,
+    };
+    if class.is_some()
+        && scratch.is_train(count)
+        && let Some(found) = find_one(kernel, image, interface, &scratch.get(0)).and_then(place)
+    {
+        return Some(found);
+    }
+    let mut homes = [[image.mac.homes().of(Hashed::default()); BURST]; 2];
+    hash(&image.mac, scratch, &mut homes, count);
+    for index in 0..count.min(I::PREFETCH_AHEAD).min(BURST) {
+        prefetch(&homes, index);
+    }
+    io.passed(Stage::Hash);
+    look(kernel, scratch, &homes, count, I::PREFETCH_AHEAD);
+    let class = class?;
+    let number = u16::try_from(scratch.found[0]).ok().filter(|number| *number != 0)?;
+    if !are_alike(&scratch.found, count, |number| number) {
+        return None;
+    }
+    place(toward(image, class, MemberId(number)))
 }
 
-/// Both keys of so many frames.
+/// Where one frame goes, if its source is no news.
 #[inline(always)]
-pub(super) fn hash(table: &MacTable, scratch: &mut Scratch, count: usize) {
-    let keys = table.keys();
+fn find_one<K: Kernel>(
+    kernel: K,
+    image: &Image,
+    interface: &InterfaceImage,
+    parsed: &Parsed,
+) -> Option<Destination> {
+    let (fid, member) = (parsed.class.word.fid(), parsed.class.word.member());
+    let keys = (image.mac.hash(fid, parsed.src), image.mac.hash(fid, parsed.dst));
+    image.mac.homes().of(keys.1).prefetch();
+    let is_news = match image.mac.find(kernel, keys.0) {
+        Some(hit) if hit.member() == member => hit.is_stale(image.ages.epoch(fid, keys.0)),
+        hit => !matches!(
+            judge(image, interface, parsed, hit.as_ref()),
+            Source::Same | Source::Limited | Source::Unlearned
+        ),
+    };
+    if is_news { None } else { Some(destination(kernel, image, &parsed.class, keys)) }
+}
+
+/// The home buckets of the sources, and those of the destinations.
+type Homes<'t> = [[Home<'t>; BURST]; 2];
+
+/// Both keys of so many frames, and their buckets.
+#[inline(always)]
+fn hash<'t>(table: &'t MacTable, scratch: &mut Scratch, homes: &mut Homes<'t>, count: usize) {
+    let (keys, buckets) = (table.keys(), table.homes());
     for_lanes(
         count,
         #[inline(always)]
         |index| {
-            let sighting = scratch.sightings[index];
-            let source = keys.hash(sighting, scratch.source_macs[index]);
+            let word = scratch.class(index).entry().word;
+            let source = keys.hash(word.fid(), scratch.source_macs[index]);
+            let destination = keys.hash(word.fid(), scratch.destination_macs[index]);
             scratch.sources[index] = source;
-            scratch.unchanged[index] = keys.unchanged(source, sighting);
-            scratch.destinations[index] = keys.hash(sighting, scratch.destination_macs[index]);
+            scratch.unchanged[index] = keys.unchanged(source, word.member(), scratch.clocks[index]);
+            scratch.destinations[index] = destination;
+            scratch.identities[index] = keys.identity(destination);
+            homes[0][index] = buckets.of(source);
+            homes[1][index] = buckets.of(destination);
         },
     );
 }
 
-/// Asks for both buckets of these frames. (One that is dropped costs a useless prefetch; that is cheaper than a
-/// branch for those that are not.)
 #[inline(always)]
-pub(super) fn prefetch(table: &MacTable, scratch: &Scratch, frames: Range<usize>) {
-    let homes = table.homes();
-    for index in frames.start..frames.end.min(BURST) {
-        homes.prefetch(scratch.sources[index]);
-        homes.prefetch(scratch.destinations[index]);
-    }
+fn prefetch(homes: &Homes<'_>, index: usize) {
+    homes[0][index].prefetch();
+    homes[1][index].prefetch();
 }
 
-/// Notes the members that frames go to, as long as the entry of the source needs no change and that of the
-/// destination is at home; the first frame of which that is not so. Buckets are asked for `ahead` frames early.
+/// Notes the numbers of the members that so many frames go to: 0 unless the entry of the source needs no change and
+/// that of the destination is at home. Buckets are asked for `ahead` frames early. No branch waits for a bucket, and
+/// none spares a frame that is dropped already.
 #[inline(always)]
-pub(super) fn find<K: Kernel>(
+fn look<K: Kernel>(
     kernel: K,
-    table: &MacTable,
     scratch: &mut Scratch,
-    frames: Range<usize>,
+    homes: &Homes<'_>,
+    count: usize,
     ahead: usize,
-) -> usize {
-    let (homes, end) = (table.homes(), frames.end.min(BURST));
-    for index in frames.start..end {
-        // Says the same as `end`, in a way that spares the checks of all the arrays.
-        let index = index % BURST;
-        if (1..BURST).contains(&ahead) && index + ahead < end {
-            homes.prefetch(scratch.sources[index + ahead]);
-            homes.prefetch(scratch.destinations[index + ahead]);
-        }
-        if scratch.fates[index] == Fate::FLOOD
-            && homes.says(kernel, scratch.sources[index], scratch.unchanged[index])
-            && let Some(member) = homes.member(kernel, scratch.destinations[index])
-        {
-            scratch.found[index] = member;
-        } else {
-            return index;
-        }
+) {
+    let count = count.min(BURST);
+    let early = if ahead == 0 { 0 } else { count.saturating_sub(ahead) };
+    for (index, later) in (0..early).zip(ahead..BURST) {
+        prefetch(homes, later);
+        suggest(kernel, scratch, homes, index);
     }
-    end
+    for index in early..count {
+        suggest(kernel, scratch, homes, index);
+    }
+    for_lanes(count, |index| {
+        scratch.found[index] = scratch.suggestions[index].member(scratch.identities[index]);
+    });
 }
 
-/// Gives frames their fates whose members were [found](find). False if some may not go there: these have none yet.
 #[inline(always)]
-pub(super) fn direct(
-    image: &Image,
-    scratch: &mut Scratch,
-    class: Option<&ClassEntry>,
-    frames: Range<usize>,
-) -> bool {
-    if let Some(class) = class
-        && frames.start == 0
-        && are_alike(&scratch.found, frames.end, |member| member.0)
-        && let Destination::Member(member) = toward(image, class, scratch.found[0])
-    {
-        scratch.fates[..frames.end.min(BURST)].fill(Fate::send(member));
-        return true;
-    }
-    direct_each(image, scratch, frames)
+fn suggest<K: Kernel>(kernel: K, scratch: &mut Scratch, homes: &Homes<'_>, index: usize) {
+    let suggestion = homes[1][index].suggest(kernel, scratch.identities[index]);
+    let is_unchanged = homes[0][index].says(kernel, scratch.unchanged[index]);
+    scratch.suggestions[index] =
+        select_unpredictable(is_unchanged, suggestion, Suggestion::default());
 }
 
-#[inline(never)]
-fn direct_each(image: &Image, scratch: &mut Scratch, frames: Range<usize>) -> bool {
-    let mut is_done = true;
-    for index in frames.start..frames.end.min(BURST) {
-        match toward(image, &scratch.classes[index], scratch.found[index]) {
-            Destination::Member(member) => scratch.fates[index] = Fate::send(member),
-            Destination::Unknown | Destination::Drop(_) => is_done = false,
-        }
+/// Returns those `open` frames, of so many, that may go to the members that were [found](find), and notes their fates
+/// and members. The fates of the other open frames mean nothing afterwards.
+#[inline(always)]
+pub(super) fn direct(image: &Image, scratch: &mut Scratch, count: usize, open: Lanes) -> Lanes {
+    let nowhere = Lanes::select(
+        count,
+        #[inline(always)]
+        |index| {
+            let (class, number) = (scratch.class(index), scratch.found[index]);
+            scratch.found[index] = class.index(number);
+            (number == 0) | (number == class.member())
+        },
+    );
+    if open - nowhere == Lanes::NONE {
+        return Lanes::NONE;
     }
-    is_done
+    let usable = fetch_members(image, scratch, count, open - nowhere);
+    usable
+        - Lanes::select(
+            count,
+            #[inline(always)]
+            |index| scratch.member(index).may_be_beyond_horizon(scratch.class(index)),
+        )
+}
+
+/// Returns the frames whose members can be sent to.
+#[inline(never)]
+fn fetch_members(image: &Image, scratch: &mut Scratch, count: usize, lanes: Lanes) -> Lanes {
+    lanes.retain_with(&mut scratch.fates[..count.min(BURST)], |index, fate| {
+        let member = usize::try_from(scratch.found[index]).unwrap_or(usize::MAX);
+        let Some(to) = image.members.get(member) else { return false };
+        *fate = Fate::send(member);
+        scratch.members.set(index, to.wide().0);
+        image.member_is_usable(&to.wide().image())
+    })
 }

@@ -1,12 +1,14 @@
 //! Who sent it and where it goes.
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::types::MemberId;
+use bridge_model::types::{Fid, MemberId};
 use rtrb::Producer;
 
 use super::admit::Parsed;
+use super::lanes::Lanes;
 use super::recent::Recent;
 use crate::counters::CounterWriter;
+use crate::frame::BURST;
 use crate::holds::Claim;
 use crate::image::{ClassEntry, Image, InterfaceImage};
 use crate::mac::{Hashed, Hit, Kernel, LearnEvent};
@@ -149,6 +151,46 @@ impl Reporter {
         Self { ring, recent: Recent::new() }
     }
 
+    /// Reports a station that has no entry, unless the learner, which has had so many turns, has yet to read the same.
+    #[inline]
+    fn newcomer(
+        &mut self,
+        (fid, member): (Fid, MemberId),
+        mac: u64,
+        turn: u32,
+        counters: &mut CounterWriter,
+    ) {
+        if !self.recent.contains(fid, mac, member, turn) {
+            match self.ring.push(LearnEvent { mac, fid, member, moved_from: None }) {
+                Ok(()) => self.recent.insert(fid, mac, member, turn),
+                Err(_) => counters.lost().learn_events += 1,
+            }
+        }
+    }
+
+    /// The same for the sources of several frames, in one write to the ring if it has room.
+    #[inline(never)]
+    pub(super) fn newcomers(
+        &mut self,
+        (fid, member): (Fid, MemberId),
+        (macs, mut lanes): (&[u64; BURST], Lanes),
+        turn: u32,
+        counters: &mut CounterWriter,
+    ) {
+        let count = lanes.count() as usize;
+        let macs = std::iter::from_fn(|| lanes.pop().map(|index| macs[index]));
+        let Ok(chunk) = self.ring.write_chunk_uninit(count) else {
+            return macs.for_each(|mac| self.newcomer((fid, member), mac, turn, counters));
+        };
+        chunk.fill_from_iter(macs.filter_map(|mac| {
+            if self.recent.contains(fid, mac, member, turn) {
+                return None;
+            }
+            self.recent.insert(fid, mac, member, turn);
+            Some(LearnEvent { mac, fid, member, moved_from: None })
+        }));
+    }
+
     /// The source of a frame whose entry is missing or names another place. A move takes effect at
     /// once; a new station when the learner has had its turn. If the ring is full nothing changes:
     /// the loss is counted and the station's next frame tries again.
@@ -183,14 +225,7 @@ impl Reporter {
                 None
             }
             (Source::New, _) => {
-                let turn = image.live.turn();
-                if !self.recent.contains(fid, mac, member, turn) {
-                    let event = LearnEvent { mac, fid, member, moved_from: None };
-                    match self.ring.push(event) {
-                        Ok(()) => self.recent.insert(fid, mac, member, turn),
-                        Err(_) => counters.lost().learn_events += 1,
-                    }
-                }
+                self.newcomer((fid, member), mac, image.live.turn(), counters);
                 None
             }
             (

@@ -9,11 +9,11 @@
 //! 2. control frames leave the burst, ahead of data ([`control`]), and so do packets of the underlay's
 //!    protocols ([`protocol`]);
 //! 3. both keys of every frame are hashed and their buckets prefetched ([`known`]);
-//! 4. in the order of arrival: storm control, source check, destination ([`known`], [`lookup`]). A station that
-//!    moved is found at its new place by the very next frame. Questions for known stations are answered
-//!    ([`suppress`](mod@suppress));
+//! 4. frames between known stations are looked up together ([`known`]), and the others in the order of arrival:
+//!    storm control, source check, destination ([`unusual`], [`lookup`]). A station that moved is found at its new
+//!    place by the very next frame. Questions for known stations are answered ([`suppress`](mod@suppress));
 //! 5. rewrite ([`rewrite`](mod@rewrite)) or encapsulation ([`tunnel`], [`encap`], [`fragment`]), of most frames in one go
-//!    ([`ready`]), and transmit bins ([`egress`]); flooded frames are copied here, and those for a trunk that has failed
+//!    ([`ready`], [`wrap`]), and transmit bins ([`egress`]); flooded frames are copied here, and those for a trunk that has failed
 //!    passed on ([`redirect`]).
 //!
 //! Captures and mirrors see a burst before stage 1 and after stage 5 ([`taps`]).
@@ -32,6 +32,7 @@ mod egress;
 mod encap;
 mod fragment;
 mod known;
+mod lanes;
 mod locate;
 mod lookup;
 mod offloaded;
@@ -49,7 +50,9 @@ mod suppress;
 mod taps;
 mod tunnel;
 mod underlay;
+mod unusual;
 mod vxlan;
+mod wrap;
 
 use std::sync::Arc;
 
@@ -62,6 +65,7 @@ use crate::events::{DropSample, ProtocolFrame, PuntFrame};
 use crate::frame::{Frame, FrameBurst, Io, Stage};
 use crate::image::{ClassEntry, ClassWord, MemberImage, Push};
 use crate::mac::{Isa, LearnEvent};
+use crate::pause::Pause;
 use crate::publication::ImageReceiver;
 
 pub(crate) use admit::{Admission, Control, Parsed, Shape, admit};
@@ -171,6 +175,7 @@ impl<F: Frame> Worker<F> {
 
     /// Forwards the frames that `interface` received, in order. `frames` is empty afterwards: every
     /// frame is in a transmit bin, with the control plane, or dropped. `now` never decreases.
+    /// Returns how long their queue should pause.
     #[inline]
     pub fn burst<I: Io<Frame = F>>(
         &mut self,
@@ -178,10 +183,10 @@ impl<F: Frame> Worker<F> {
         interface: InterfaceId,
         frames: &mut FrameBurst<F>,
         now: u64,
-    ) {
+    ) -> Pause {
         self.now = now;
         if frames.is_empty() {
-            return;
+            return Pause::NONE;
         }
         if self.egress.taps.are_on() {
             std::hint::cold_path();
@@ -198,8 +203,9 @@ impl<F: Frame> Worker<F> {
             frames,
             now,
         };
-        self.isa.run(job);
+        let pause = self.isa.run(job);
         io.passed(Stage::Rewrite);
+        pause
     }
 
     /// Ends the turn: sends what waits, gives buffers back, publishes counters. Whether a lease has ended since

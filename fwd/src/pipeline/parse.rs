@@ -7,7 +7,8 @@
 use bridge_model::catalog::reason::DropReason;
 
 use super::admit::{Admission, Shape, admit};
-use super::scratch::{ADDRESS, Fate, Leaving, Scratch, are_alike, for_lanes, sum};
+use super::lanes::{Lanes, are_alike, for_lanes, sum};
+use super::scratch::{ADDRESS, Fate, Leaving, Scratch};
 use crate::counters::CounterWriter;
 use crate::frame::{BURST, Frame};
 use crate::image::{ClassEntry, Image, InterfaceImage};
@@ -132,7 +133,7 @@ pub(super) fn classify<F: Frame>(
     let is_one = are_alike(&scratch.selectors, count, |selector| selector.0);
     let class = scratch.selectors[0].class(interface).filter(|_| is_one).copied();
     match class {
-        Some(class) => scratch.classes.fill(class),
+        Some(class) => scratch.classes.fill(count, class.wide().0),
         None => classify_each(image, interface, frames, scratch),
     }
     count_received(interface, &scratch.shapes, count, counters);
@@ -151,11 +152,19 @@ fn classify_each<F: Frame>(
     frames: &[F],
     scratch: &mut Scratch,
 ) {
-    for (index, frame) in (0..BURST).zip(frames) {
-        match scratch.selectors[index].class(interface) {
-            Some(class) => scratch.classes[index] = *class,
-            None => special(image, interface, frame, scratch, index),
+    let mut others = Lanes::NONE;
+    for index in 0..frames.len().min(BURST) {
+        if let Some(class) = scratch.selectors[index].class(interface) {
+            scratch.classes.set(index, class.wide().0);
+        } else {
+            std::hint::cold_path();
+            others.insert(index);
         }
+    }
+    while let Some(index) = others.pop()
+        && let Some(frame) = frames.get(index)
+    {
+        special(image, interface, frame, scratch, index);
     }
 }
 

@@ -85,7 +85,7 @@ impl<F: Frame> Worker<F> {
             octets.iter().fold(0, |address, octet| address << 8 | u64::from(*octet))
         };
         let (word, members) = (ClassWord::forward(fid, from), image.fid(fid).members);
-        let class = ClassEntry { word, members, vid_counter: 0, group: 0, mark };
+        let class = ClassEntry { members, mark, ..ClassEntry::without(word) };
         let shape = Shape::new(frame.octets(), 0, 0, false);
         let parsed = Parsed { dst: address(0), src: address(6), class, shape };
         let port = image.member(members, from).map_or_else(Default::default, MemberImage::port);

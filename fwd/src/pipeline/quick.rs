@@ -4,12 +4,13 @@
 //! Octets are compared eight at a time, as little-endian words, which is how they lie in memory where it matters.
 
 use bridge_model::types::SegmentId;
-use wire::checksum::Sum;
 use wire::ip::{IPV4_HEADER_LEN, IPV6_HEADER_LEN, PROTOCOL_GRE, PROTOCOL_UDP};
 use wire::tunnel::Mark;
 
+use super::encap::{fold, native_sum};
 use super::parse::word;
 use crate::counters::PortSlot;
+use crate::frame::Frame;
 use crate::image::{LinkImage, SourceImage, UnderlayImage};
 
 /// Octets of UDP and VXLAN.
@@ -87,33 +88,55 @@ pub(super) const fn mask(octets: [u8; 8]) -> u64 {
 /// Version, the lower bit of ECN, length and fragment of an IPv4 header.
 const PLAIN: u64 = mask([0xff, 1, 0xff, 0xff, 0, 0, 0x3f, 0xff]);
 
-/// Whether an IPv4 header with these words has no options, is of no fragment, has neither CE nor ECT(1) (which
-/// are handed on), says that the packet has so many `octets`, and has the right checksum.
+/// 0 if an IPv4 header with these words has no options, is of no fragment, has neither CE nor ECT(1) (which
+/// are handed on), says that the packet has so many `octets`, and has the right checksum. Vector code joins such
+/// words in fewer steps than it does comparisons.
 #[inline]
-#[expect(clippy::needless_bitwise_bool, reason = "a branch would end the vector code")]
-pub(super) const fn is_plain_ipv4([a, b, c]: [u64; 3], octets: u64) -> bool {
-    (a & PLAIN == 0x45 | be16(octets) << 16)
-        & (octets >> 16 == 0)
-        & ipv4_sum_is_correct(a, b, c & 0xffff_ffff)
+pub(super) const fn ipv4_faults([a, b, c]: [u64; 3], octets: u64) -> u64 {
+    (a & PLAIN ^ (0x45 | be16(octets) << 16))
+        | octets >> 16
+        | (ipv4_sum(a, b, c & 0xffff_ffff) ^ 0xffff)
 }
 
-/// Whether a frame that begins with these words is from a station to the link, with its tag, of any priority.
-#[inline]
-#[expect(clippy::needless_bitwise_bool, reason = "a branch would end the vector code")]
-pub(super) const fn is_for(link: &LinkImage, [first, second]: [u64; 2]) -> bool {
-    let source = first >> 48 | (second & 0xffff_ffff) << 16;
-    let (bits, tag) = match link.vlan {
-        0 => (0, 0),
-        vlan => (mask([0, 0, 0, 0, 0xff, 0xff, 0x0f, 0xff]), 0x81 << 32 | be16(vlan as u64) << 48),
-    };
-    (first << 16 == link.raw_mac) & (source & 1 == 0) & (source != 0) & (second & bits == tag)
+/// What frames for a link begin with.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct LinkPattern {
+    raw_mac: u64,
+    tag_bits: u64,
+    tag: u64,
+}
+
+impl LinkPattern {
+    #[inline]
+    pub(super) const fn of(link: &LinkImage) -> Self {
+        let (tag_bits, tag) = match link.vlan {
+            0 => (0, 0),
+            vlan => {
+                (mask([0, 0, 0, 0, 0xff, 0xff, 0x0f, 0xff]), 0x81 << 32 | be16(vlan as u64) << 48)
+            }
+        };
+        Self { raw_mac: link.raw_mac, tag_bits, tag }
+    }
+
+    /// 0 if a frame that begins with these words is from a station to the link, with its tag, of any priority.
+    #[inline]
+    pub(super) const fn faults(self, [first, second]: [u64; 2]) -> u64 {
+        let source = first >> 48 | (second & 0xffff_ffff) << 16;
+        let is_group_or_none = source & 1 | source.wrapping_sub(1) >> 48;
+        (first << 16 ^ self.raw_mac) | is_group_or_none | (second & self.tag_bits ^ self.tag)
+    }
 }
 
 /// Whom any frame in a tunnel came from and for which bridge, and where the inner frame begins, as
 /// [`super::underlay`] would say.
 #[inline]
-pub(super) fn quick(underlay: &UnderlayImage, link: &LinkImage, frame: &[u8]) -> Option<Found> {
-    if !is_for(link, [word(frame, 0), word(frame, 8)]) {
+pub(super) fn quick<F: Frame>(
+    underlay: &UnderlayImage,
+    link: &LinkImage,
+    frame: &F,
+) -> Option<Found> {
+    let (frame, is_verified) = (frame.bytes(), frame.is_checksum_verified());
+    if LinkPattern::of(link).faults([word(frame, 0), word(frame, 8)]) != 0 {
         return None;
     }
     let start = link.header_octets();
@@ -125,7 +148,10 @@ pub(super) fn quick(underlay: &UnderlayImage, link: &LinkImage, frame: &[u8]) ->
     };
     let payload = packet.get(octets..)?;
     let (key, octets) = match protocol {
-        PROTOCOL_UDP => (vxlan(source, packet, octets, payload)?, octets + VXLAN),
+        PROTOCOL_UDP => {
+            let is_correct = || is_verified || udp_is_correct(packet, octets);
+            (vxlan(source, payload, is_correct)?, octets + VXLAN)
+        }
         PROTOCOL_GRE => (gre(source, payload)?, octets + GRE),
         _ => return None,
     };
@@ -140,7 +166,7 @@ type Outer<'u> = (u16, &'u SourceImage, u8, usize);
 fn ipv4<'u>(underlay: &'u UnderlayImage, packet: &[u8]) -> Option<Outer<'u>> {
     let head: &[u8; IPV4_HEADER_LEN] = packet.first_chunk()?;
     let (a, b, c) = (word(head, 0), word(head, 8), word(head, 12) >> 32);
-    if !is_plain_ipv4([a, b, c], packet.len() as u64) {
+    if ipv4_faults([a, b, c], packet.len() as u64) != 0 {
         return None;
     }
     let (peer, source) = underlay.peer_v4((b >> 32) as u32)?;
@@ -164,13 +190,17 @@ fn ipv6<'u>(underlay: &'u UnderlayImage, packet: &[u8]) -> Option<Outer<'u>> {
 
 /// `mark:8 | VNI:24` of the last word of a VXLAN header, as it lies in memory.
 #[inline]
-pub(super) const fn vxlan_key(raw: u32) -> u32 {
+const fn vxlan_key(raw: u32) -> u32 {
     raw.swap_bytes().rotate_right(8)
 }
 
 /// Mark and VNI.
 #[inline]
-fn vxlan(source: &SourceImage, packet: &[u8], header: usize, payload: &[u8]) -> Option<u32> {
+fn vxlan(
+    source: &SourceImage,
+    payload: &[u8],
+    checksum_is_correct: impl FnOnce() -> bool,
+) -> Option<u32> {
     let head: &[u8; VXLAN] = payload.first_chunk()?;
     // Ports, length, checksum; flags and VNI.
     let (a, b) = (word(head, 0), word(head, 8));
@@ -183,8 +213,7 @@ fn vxlan(source: &SourceImage, packet: &[u8], header: usize, payload: &[u8]) -> 
     {
         return None;
     }
-    let is_correct =
-        if a >> 48 == 0 { source.accepts_zero } else { udp_is_correct(packet, header) };
+    let is_correct = if a >> 48 == 0 { source.accepts_zero } else { checksum_is_correct() };
     is_correct.then_some(vxlan_key((b >> 32) as u32))
 }
 
@@ -194,7 +223,8 @@ fn udp_is_correct(packet: &[u8], header: usize) -> bool {
     let length = u16::try_from(packet.len().saturating_sub(header)).unwrap_or(0);
     // Both addresses and the datagram lie one behind the other.
     let octets = packet.get(addresses..).unwrap_or_default();
-    Sum::default().octets(octets).word(u16::from(PROTOCOL_UDP)).word(length).is_correct()
+    let sum = u16::from_be(fold(native_sum(octets)));
+    fold(u32::from(sum) + u32::from(PROTOCOL_UDP) + u32::from(length)) == 0xffff
 }
 
 /// The key: mark and VNI.
@@ -215,16 +245,15 @@ pub(super) const fn be16(octets: u64) -> u64 {
     octets.swap_bytes() >> 48
 }
 
-/// Whether the checksum of the header in `a`, `b` and the lower half of `c` is right. (A sum of words in
+/// 0xffff if the checksum of the header in `a`, `b` and the lower half of `c` is right. (A sum of words in
 /// any order of octets is right or wrong alike, RFC 1071 section 2(B).)
 #[inline]
-const fn ipv4_sum_is_correct(a: u64, b: u64, c: u64) -> bool {
+const fn ipv4_sum(a: u64, b: u64, c: u64) -> u64 {
     const HALF: u64 = 0xffff_ffff;
     let sum = (a & HALF) + (a >> 32) + (b & HALF) + (b >> 32) + c;
-    // 35 bits, then 33, then 18, then 16 and a carry.
-    let sum = (sum & HALF) + (sum >> 32);
-    let sum = (sum & 0xffff) + (sum >> 16 & 0xffff) + (sum >> 32);
-    (sum & 0xffff) + (sum >> 16) == 0xffff
+    // 35 bits, then 20, then too few for another multiple of 0xffff.
+    let sum = (sum & 0xffff) + (sum >> 16);
+    (sum & 0xffff) + (sum >> 16)
 }
 
 #[cfg(test)]
@@ -247,7 +276,7 @@ mod tests {
             header[10..12].copy_from_slice(&sum);
             let check = |header: &[u8; 20]| {
                 let (a, b) = (word(header, 0), word(header, 8));
-                ipv4_sum_is_correct(a, b, word(header, 12) >> 32)
+                ipv4_sum(a, b, word(header, 12) >> 32) == 0xffff
             };
             assert!(check(&header), "{header:02x?}");
             header[(state >> 33) as usize % 20] ^= 1 << (state >> 50 & 7);

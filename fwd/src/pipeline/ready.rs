@@ -2,192 +2,172 @@
 //! so that a burst which leaves by one device can go there as a whole.
 //!
 //! Each common change has a loop of its own over the burst, in which offsets are constants. Mostly one is needed.
+#![expect(clippy::inline_always, reason = "compiled for each instruction set and each change")]
 
-use bridge_model::types::InterfaceId;
-use wire::ethernet::MIN_FRAME_LEN;
+use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, TAG_LEN};
+use wire::tunnel::Mark;
 
-use super::egress::octets;
-use super::encap::{Flow, wrap_plainly};
-use super::rewrite::{fits_plainly, retag};
+use super::egress::{octets, retag_alike};
+use super::encap::Flow;
+use super::lanes::{Lanes, for_lanes};
+use super::rewrite::retag;
 use super::scratch::Scratch;
-use super::tunnel::enter;
+use super::wrap::wrap_all;
 use crate::counters::Note;
-use crate::frame::{BURST, Frame};
-use crate::image::{Image, MemberImage, PathImage, Push};
+use crate::frame::Frame;
+use crate::image::{Image, LagImage, MemberImage, Push};
 
-/// Stands for the device of a frame that is not ready: that needs a closer look, goes to many, or nowhere.
-pub(super) const NOT_READY: InterfaceId = InterfaceId(u16::MAX);
-
-/// Makes frames ready and notes by which device each leaves. The others are as they were, or padded.
-#[inline(never)]
-pub(super) fn make_ready<F: Frame>(image: &Image, frames: &mut [F], scratch: &mut Scratch) {
-    scratch.exits = [NOT_READY; BURST];
-    // The changes whose loops have run, a bit each.
-    let mut tried = 0_u32;
-    let mut ready = 0;
-    for index in 0..frames.len().min(BURST) {
-        let Some(to) = member(image, scratch, index) else { continue };
-        let (pop, push) = (scratch.shapes[index].pop(), to.push.count());
-        let is_lag = image.lag(to).is_some();
-        let change = 1 << (pop + push + 16 * usize::from(is_lag));
-        if tried & change == 0 {
-            tried |= change;
-            let is_plain = image.peer(to).is_some_and(|(peer, _)| peer.max_plain_frame > 0);
-            ready += match (pop, push) {
-                (0, 1) if is_lag => distribute_all::<F, 0>(image, frames, scratch),
-                (4, 1) if is_lag => distribute_all::<F, 4>(image, frames, scratch),
-                _ if is_lag => 0,
-                (0, 0) => retag_all::<F, 0, 0>(image, frames, scratch),
-                (0, 1) => retag_all::<F, 0, 1>(image, frames, scratch),
-                (4, 0) => retag_all::<F, 4, 0>(image, frames, scratch),
-                (4, 1) => retag_all::<F, 4, 1>(image, frames, scratch),
-                (0, Push::TUNNEL) if is_plain => wrap_all::<F, 0>(image, frames, scratch),
-                (4, Push::TUNNEL) if is_plain => wrap_all::<F, 4>(image, frames, scratch),
-                _ => 0,
+/// Makes frames ready, of those that are `waiting` with their members in `scratch`, notes by which device each leaves,
+/// and returns them. The others need a closer look, and are as they were, or padded.
+#[inline(always)]
+pub(super) fn make_ready<F: Frame>(
+    image: &Image,
+    frames: &mut [F],
+    scratch: &mut Scratch,
+    mut waiting: Lanes,
+) -> Lanes {
+    let (count, mut ready) = (frames.len(), Lanes::NONE);
+    for_lanes(count, |index| scratch.exits[index] = scratch.member(index).image().interface());
+    while let Some(first) = waiting.first() {
+        let change = |index| scratch.member(index).kind() | scratch.shapes[index].pop() as u64;
+        let wanted = change(first);
+        let mut lanes = waiting & Lanes::select(count, |index| change(index) == wanted);
+        waiting = waiting - lanes;
+        let (to, pop) = (scratch.member(first).image(), scratch.shapes[first].pop());
+        if to.push.count() == Push::TUNNEL {
+            ready = ready | wrap_all(image, frames, scratch, lanes, first);
+            continue;
+        }
+        let mut lag_mtu = 0;
+        if let Some(lag) = image.lag(&to) {
+            // What another host has flooded may be for a third one to send.
+            let flag = u64::from(Mark::NONE.flooded().0);
+            lanes = lanes & Lanes::select(count, |index| scratch.class(index).mark() & flag == 0);
+            lanes = match pop {
+                0 => distribute::<F, 0>(lag, frames, scratch, lanes),
+                4 => distribute::<F, 4>(lag, frames, scratch, lanes),
+                _ => continue,
             };
-            if ready == frames.len() {
-                return;
-            }
+            lag_mtu = usize::from(lag.mtu);
         }
-        if push == Push::TUNNEL && scratch.exits[index] == NOT_READY {
-            let (frame, class) = (&mut frames[index], &scratch.classes[index]);
-            let flow = Flow::of(frame.bytes(), pop);
-            if let Ok(exit) = enter(image, frame, (pop, flow), (class.word.fid(), class.mark), to) {
-                scratch.exits[index] = exit;
-                scratch.notes[index] = Note::new(to.counters(), octets(frame));
-            }
+        if to.push.count() == 1 {
+            for_lanes(
+                count,
+                #[inline(always)]
+                |index| {
+                    scratch.tags[index] = scratch.member(index).tag(scratch.shapes[index].tci());
+                },
+            );
         }
+        ready = ready
+            | match (pop, to.push.count()) {
+                (0, 0) => retag_all::<F, 0, 0>(frames, scratch, lanes, lag_mtu),
+                (0, 1) => retag_all::<F, 0, 1>(frames, scratch, lanes, lag_mtu),
+                (4, 0) => retag_all::<F, 4, 0>(frames, scratch, lanes, lag_mtu),
+                (4, 1) => retag_all::<F, 4, 1>(frames, scratch, lanes, lag_mtu),
+                _ => Lanes::NONE,
+            };
     }
+    ready
 }
 
-/// Where a frame is sent. Any other fate is greater than the number of every member.
-#[inline]
-fn member<'i>(image: &'i Image, scratch: &Scratch, index: usize) -> Option<&'i MemberImage> {
-    image.members.get(scratch.fates[index].member())
+/// The same for frames that came in by one place, have as many tags to take off, and all go `to` one member behind an
+/// aggregation. None is made ready unless all have a link to leave by and the `longest` fits it.
+#[inline(always)]
+pub(super) fn distribute_all<F: Frame>(
+    (lag, to): (&LagImage, &MemberImage),
+    frames: &mut [F],
+    scratch: &mut Scratch,
+    longest: usize,
+) -> Lanes {
+    let all = Lanes::all(frames.len());
+    if longest > usize::from(lag.mtu) + HEADER_LEN || scratch.class(0).entry().mark.is_flooded() {
+        return Lanes::NONE;
+    }
+    let placed = match scratch.shapes[0].pop() {
+        0 => distribute::<F, 0>(lag, frames, scratch, all),
+        4 => distribute::<F, 4>(lag, frames, scratch, all),
+        _ => return Lanes::NONE,
+    };
+    if placed != all {
+        return Lanes::NONE;
+    }
+    all - retag_alike(frames, &scratch.shapes, *to, &mut scratch.notes)
 }
 
-/// Makes the frames ready that lose `POP` octets of tags and get `PUSH` tags; how many.
+/// Replaces `POP` octets of tags by `PUSH` tags. Behind an aggregation the MTU is `lag_mtu`, and that of members 0;
+/// elsewhere `lag_mtu` is 0.
 #[inline(never)]
 fn retag_all<F: Frame, const POP: usize, const PUSH: usize>(
-    image: &Image,
     frames: &mut [F],
     scratch: &mut Scratch,
-) -> usize {
-    retag_each::<F, POP, PUSH>(frames, scratch, |_, scratch, index| {
-        member(image, scratch, index).copied()
-    })
-}
-
-/// The same for tagged frames that leave by an aggregation. What another host has flooded may be for a third one to
-/// send, and is left for a closer look.
-#[inline(never)]
-fn distribute_all<F: Frame, const POP: usize>(
-    image: &Image,
-    frames: &mut [F],
-    scratch: &mut Scratch,
-) -> usize {
-    retag_each::<F, POP, 1>(frames, scratch, |frame, scratch, index| {
-        let to = member(image, scratch, index)?;
-        let lag = image.lag(to).filter(|_| !scratch.classes[index].mark.is_flooded())?;
-        lag.on_member(to, || Flow::of(frame.bytes(), POP).hash)
-    })
-}
-
-/// `place` says where a frame leaves.
-#[inline(always)]
-#[expect(clippy::inline_always, reason = "compiled for each kind of place")]
-fn retag_each<F: Frame, const POP: usize, const PUSH: usize>(
-    frames: &mut [F],
-    scratch: &mut Scratch,
-    place: impl Fn(&F, &Scratch, usize) -> Option<MemberImage>,
-) -> usize {
-    let mut ready = 0;
-    for (index, frame) in (0..BURST).zip(frames) {
-        let shape = scratch.shapes[index];
-        if shape.pop() == POP
-            && let Some(to) = place(frame, scratch, index)
-            && to.push.count() == PUSH
-            && fits_plainly(frame, (POP, PUSH), &to)
-            && retag(frame, (POP, PUSH), shape.tci(), to.push)
-        {
-            scratch.exits[index] = to.interface();
+    lanes: Lanes,
+    lag_mtu: usize,
+) -> Lanes {
+    let beyond_mtu = lag_mtu + HEADER_LEN + POP;
+    lanes.retain_with(
+        frames,
+        #[inline(always)]
+        |index, frame| {
+            let (to, before) = (scratch.member(index).image(), frame.octets());
+            if before > to.mtu() + beyond_mtu {
+                return false;
+            }
+            if PUSH == 0 {
+                let is_done = retag(frame, (POP, 0), 0, Push::NONE);
+                scratch.notes[index] = Note::new(to.counters(), octets(frame));
+                return is_done;
+            }
+            if POP == 0 && !frame.prepend(TAG_LEN) {
+                return false;
+            }
             scratch.notes[index] = Note::new(to.counters(), octets(frame));
-            ready += 1;
-        }
-    }
-    ready
+            if let Some(head) = frame.bytes_mut().first_chunk_mut::<{ ADDRESSES_LEN + TAG_LEN }>() {
+                head.copy_within(TAG_LEN - POP.., 0);
+                head[ADDRESSES_LEN..]
+                    .copy_from_slice(&scratch.tags[index].to_le_bytes()[..TAG_LEN]);
+            } else {
+                std::hint::cold_path();
+            }
+            true
+        },
+    )
 }
 
-/// The same for frames into the common tunnel: VXLAN over IPv4, of which nothing depends on the frame but lengths
-/// and the flow. Three loops, since one would need twice the registers that there are.
-#[inline]
-fn wrap_all<F: Frame, const POP: usize>(
-    image: &Image,
+/// Notes the members of an aggregation that frames leave by, and returns the frames that have one.
+#[inline(never)]
+fn distribute<F: Frame, const POP: usize>(
+    lag: &LagImage,
     frames: &mut [F],
     scratch: &mut Scratch,
-) -> usize {
-    let mut paths = [None; BURST];
-    hash_flows::<F, POP>(frames, scratch);
-    choose_paths::<POP>(image, scratch, &mut paths[..frames.len().min(BURST)]);
-    put_headers::<F, POP>(frames, scratch, &paths)
-}
-
-#[inline(never)]
-fn hash_flows<F: Frame, const POP: usize>(frames: &[F], scratch: &mut Scratch) {
-    for (index, frame) in (0..BURST).zip(frames) {
-        let bytes = frame.bytes();
-        // One that has to be padded passes for too long. Of the others the compiler knows that all headers are there.
-        scratch.octets[index] = if bytes.len() >= MIN_FRAME_LEN + POP {
-            scratch.flows[index] = Flow::of(bytes, POP).hash;
-            (bytes.len() - POP) as u64
-        } else {
-            u64::MAX
-        };
+    lanes: Lanes,
+) -> Lanes {
+    let cell = &*lag.cell;
+    let mut choose =
+        |index: usize, hash| cell.member(hash).map(|exit| scratch.exits[index] = exit).is_some();
+    if lag.has_choice {
+        with_flows::<F, POP>(frames, lanes, |index, _, hash| choose(index, hash))
+    } else {
+        lanes.retain(|index| choose(index, 0))
     }
 }
 
-#[inline(never)]
-fn choose_paths<'i, const POP: usize>(
-    image: &'i Image,
-    scratch: &mut Scratch,
-    paths: &mut [Option<&'i PathImage>],
-) {
-    for (index, path) in (0..BURST).zip(paths) {
-        if let Some(to) = member(image, scratch, index)
-            && let Some((peer, vni)) = image.peer(to)
-            && scratch.shapes[index].pop() == POP
-            && scratch.octets[index] <= u64::from(peer.max_plain_frame)
-            && !to.push.clamps()
-        {
-            *path = peer.path(scratch.flows[index]);
-            scratch.tunnel_keys[index] = peer.key(vni, scratch.classes[index].mark);
-            scratch.notes[index] = Note::new(to.counters(), 0);
-        }
-    }
-}
-
-#[inline(never)]
-fn put_headers<F: Frame, const POP: usize>(
+/// Returns the frames for which `step` succeeds with the hash of their flow. IPv4 has a loop to itself, which calls
+/// nothing and so keeps its constants in registers.
+#[inline(always)]
+pub(super) fn with_flows<F: Frame, const POP: usize>(
     frames: &mut [F],
-    scratch: &mut Scratch,
-    paths: &[Option<&PathImage>; BURST],
-) -> usize {
-    let mut ready = 0;
-    for (index, frame) in (0..BURST).zip(frames) {
-        if let Some(path) = paths[index]
-            && let Some(next_hop) = path.next_hop.address()
-            && wrap_plainly(
-                frame,
-                POP,
-                (path, next_hop),
-                scratch.tunnel_keys[index],
-                scratch.flows[index],
-            )
-        {
-            scratch.exits[index] = path.interface;
-            scratch.notes[index] = Note::new(scratch.notes[index].counters(), octets(frame));
-            ready += 1;
-        }
-    }
-    ready
+    lanes: Lanes,
+    mut step: impl FnMut(usize, &F, u16) -> bool,
+) -> Lanes {
+    let done = lanes.retain_with(
+        frames,
+        #[inline(always)]
+        |index, frame| {
+            Flow::of_ipv4(frame.bytes(), POP).is_some_and(|flow| step(index, frame, flow.hash))
+        },
+    );
+    done | (lanes - done).retain(|index| {
+        frames.get(index).is_some_and(|frame| step(index, frame, Flow::of(frame.bytes(), POP).hash))
+    })
 }

@@ -25,6 +25,7 @@ impl Recent {
         Self(vec![Report::default(); SLOTS].into())
     }
 
+    #[inline]
     fn slot(&mut self, key: u64) -> Option<&mut Report> {
         // Fibonacci hashing. A collision costs a report too many, never one too few.
         let index = key.wrapping_mul(0x9e37_79b9_7f4a_7c15) >> (u64::BITS - SLOTS.ilog2());

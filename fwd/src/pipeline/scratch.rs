@@ -1,18 +1,17 @@
 //! What the stages of a burst tell each other.
 #![expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 
-use std::ops::{BitOr, BitXor};
-
 use arrayvec::ArrayVec;
 use bridge_model::catalog::reason::{DropReason, PuntReason};
-use bridge_model::types::{InterfaceId, MemberId, UnderlayId};
+use bridge_model::types::{InterfaceId, UnderlayId};
 
 use super::admit::{Control, Parsed, Shape};
+use super::lanes::{are_alike, fill, fold};
 use super::parse::Selector;
 use crate::counters::Note;
 use crate::frame::BURST;
-use crate::image::ClassEntry;
-use crate::mac::{Hashed, Sighting, Unchanged};
+use crate::image::{ClassEntry, WideClass, WideMember};
+use crate::mac::{Clock, Hashed, Identity, Suggestion, Unchanged};
 
 /// A frame that leaves the burst before its data is looked at.
 #[derive(Clone, Copy, Debug)]
@@ -43,9 +42,9 @@ impl Fate {
     }
 
     #[inline]
-    pub(super) fn send(member: usize) -> Self {
-        // Below 2^20: the image is built so.
-        u32::try_from(member).map_or(Self::FLOOD, Self)
+    #[expect(clippy::cast_possible_truncation, reason = "below 2^21: the image is built so")]
+    pub(super) const fn send(member: usize) -> Self {
+        Self(member as u32)
     }
 
     #[inline]
@@ -65,77 +64,62 @@ impl Fate {
     }
 }
 
-/// Runs `step` for the first `count` lanes and maybe more: loops of known length become vector code without a
-/// remainder. What it makes of lanes without a frame means nothing.
-#[inline(always)]
-pub(super) fn for_lanes(count: usize, mut step: impl FnMut(usize)) {
-    const FEW: usize = 8;
-    if count <= 1 {
-        step(0);
-    } else if count <= FEW {
-        for index in 0..FEW {
-            step(index);
-        }
-    } else {
-        for index in 0..BURST {
-            step(index);
-        }
+/// Two words of each frame, a column each.
+#[derive(Debug)]
+pub(super) struct Pairs(pub(super) [[u64; BURST]; 2]);
+
+impl Pairs {
+    #[inline(always)]
+    fn get(&self, index: usize) -> [u64; 2] {
+        [self.0[0][index], self.0[1][index]]
     }
-}
 
-/// Folds the first `count` lanes. Those of a full burst, which is what a busy worker gets, without a loop.
-#[inline(always)]
-fn fold<T: Copy, A>(lanes: &[T; BURST], count: usize, first: A, step: impl Fn(A, T) -> A) -> A {
-    if count >= BURST {
-        lanes.iter().copied().fold(first, step)
-    } else {
-        lanes[..count].iter().copied().fold(first, step)
+    #[inline(always)]
+    pub(super) fn set(&mut self, index: usize, pair: [u64; 2]) {
+        [self.0[0][index], self.0[1][index]] = pair;
     }
-}
 
-/// Whether the first `count` lanes have the same `part`. Without a way out of the loop, so that it is vector code.
-#[inline(always)]
-pub(super) fn are_alike<T: Copy, W>(lanes: &[T; BURST], count: usize, part: impl Fn(T) -> W) -> bool
-where
-    W: Copy + Default + Eq + BitOr<Output = W> + BitXor<Output = W>,
-{
-    let first = part(lanes[0]);
-    fold(lanes, count, W::default(), |differ, lane| differ | (part(lane) ^ first)) == W::default()
-}
-
-/// The sum of a `part` of the first `count` lanes.
-#[inline(always)]
-pub(super) fn sum<T: Copy>(lanes: &[T; BURST], count: usize, part: impl Fn(T) -> u64) -> u64 {
-    fold(lanes, count, 0, |sum, lane| sum + part(lane))
+    #[inline(always)]
+    pub(super) fn fill(&mut self, count: usize, [first, second]: [u64; 2]) {
+        fill(&mut self.0[0], count, first);
+        fill(&mut self.0[1], count, second);
+    }
 }
 
 /// Words of each frame that stage 1 looks at, at most.
-const WORDS: usize = 9;
+const WORDS: usize = 10;
 
 /// What the stages tell each other about a burst, field by field, so that a stage reads only what it
 /// needs and simple loops over one field become vector code.
 #[derive(Debug)]
 #[repr(C, align(64))]
 pub(super) struct Scratch {
-    /// Words of the frames as they lie in memory, and their lengths.
+    /// Words of the frames as they lie in memory, and their lengths. Stage 5 has those of outer headers here.
     pub(super) words: [[u64; BURST]; WORDS],
     pub(super) octets: [u64; BURST],
     pub(super) selectors: [Selector; BURST],
     pub(super) fates: [Fate; BURST],
-    pub(super) classes: [ClassEntry; BURST],
+    pub(super) classes: Pairs,
     pub(super) shapes: [Shape; BURST],
     pub(super) source_macs: [u64; BURST],
     pub(super) destination_macs: [u64; BURST],
-    pub(super) sightings: [Sighting; BURST],
+    /// The age clocks of the learning domains.
+    pub(super) clocks: [Clock; BURST],
     pub(super) sources: [Hashed; BURST],
     pub(super) destinations: [Hashed; BURST],
     /// What the entries of the sources say if they need no change.
     pub(super) unchanged: [Unchanged; BURST],
-    /// What the entries of the destinations say.
-    pub(super) found: [MemberId; BURST],
-    /// Of frames that go into a tunnel: the hash of their flow, and `mark:8 | VNI:24`.
-    pub(super) flows: [u16; BURST],
-    pub(super) tunnel_keys: [u32; BURST],
+    /// What the entries of the destinations are known by, and what may be those entries.
+    pub(super) identities: [Identity; BURST],
+    pub(super) suggestions: [Suggestion; BURST],
+    /// The numbers of the members that the destinations are behind, and then their indices in the image.
+    pub(super) found: [u64; BURST],
+    /// The members that frames are sent to.
+    pub(super) members: Pairs,
+    /// Of frames that go into a tunnel: the hash of their flow.
+    pub(super) flows: [u64; BURST],
+    /// Of frames that get one tag: that, as it lies in memory.
+    pub(super) tags: [u64; BURST],
     /// Of frames that are ready to leave: what is noted of them, and by which device they do.
     pub(super) notes: [Note; BURST],
     pub(super) exits: [InterfaceId; BURST],
@@ -150,17 +134,20 @@ impl Scratch {
             octets: [0; BURST],
             selectors: [Selector::SPECIAL; BURST],
             fates: [Fate::FLOOD; BURST],
-            classes: [ClassEntry::NONE; BURST],
+            classes: Pairs([[0; BURST]; 2]),
             shapes: [Shape::default(); BURST],
             source_macs: [0; BURST],
             destination_macs: [0; BURST],
-            sightings: [Sighting::default(); BURST],
+            clocks: [Clock::default(); BURST],
             sources: [Hashed::default(); BURST],
             destinations: [Hashed::default(); BURST],
             unchanged: [Unchanged::default(); BURST],
-            found: [MemberId(0); BURST],
+            identities: [Identity::default(); BURST],
+            suggestions: [Suggestion::default(); BURST],
+            found: [0; BURST],
+            members: Pairs([[0; BURST]; 2]),
             flows: [0; BURST],
-            tunnel_keys: [0; BURST],
+            tags: [0; BURST],
             notes: [Note::default(); BURST],
             exits: [InterfaceId(0); BURST],
             leaving: ArrayVec::new(),
@@ -171,7 +158,7 @@ impl Scratch {
     pub(super) fn put(&mut self, index: usize, parsed: Parsed) {
         self.source_macs[index] = parsed.src;
         self.destination_macs[index] = parsed.dst;
-        self.classes[index] = parsed.class;
+        self.classes.set(index, parsed.class.wide().0);
         self.shapes[index] = parsed.shape;
     }
 
@@ -180,19 +167,30 @@ impl Scratch {
         Parsed {
             dst: self.destination_macs[index],
             src: self.source_macs[index],
-            class: self.classes[index],
+            class: self.class(index).entry(),
             shape: self.shapes[index],
         }
+    }
+
+    #[inline(always)]
+    pub(super) fn class(&self, index: usize) -> WideClass {
+        WideClass(self.classes.get(index))
+    }
+
+    #[inline(always)]
+    pub(super) fn member(&self, index: usize) -> WideMember {
+        WideMember(self.members.get(index))
     }
 
     /// What all of so many frames came in by, if that is one place.
     #[inline(always)]
     pub(super) fn one_class(&self, frames: usize) -> Option<ClassEntry> {
-        let (first, others) = self.classes.get(..frames)?.split_first()?;
-        others
-            .iter()
-            .all(|class| class.word == first.word && class.mark == first.mark)
-            .then_some(*first)
+        let [first, second] = &self.classes.0;
+        // Mostly the second frame tells already.
+        let is_one = (frames == 1 || first[0] == first[1])
+            && are_alike(first, frames, |word| word)
+            && are_alike(second, frames, |word| word);
+        is_one.then(|| self.class(0).entry())
     }
 
     /// Whether so many frames, which came in by one place, are from one station to one other, as those of a
@@ -200,39 +198,21 @@ impl Scratch {
     #[inline(always)]
     pub(super) fn is_train(&self, frames: usize) -> bool {
         // Mostly the second frame tells already. Frames that need no lookup have no addresses.
-        self.destination_macs[0] == self.destination_macs[1]
+        (frames == 1 || self.destination_macs[0] == self.destination_macs[1])
             && self.source_macs[0] != 0
             && are_alike(&self.destination_macs, frames, |mac| mac)
             && are_alike(&self.source_macs, frames, |mac| mac)
     }
 
-    /// Has the others of a train of so many frames follow the first. False if that is not sent: then each has to
-    /// be looked at, since limits count frames.
+    /// The octets of the longest of so many frames without the tags that are taken off, if each loses as many. One
+    /// place takes frames with and without a tag: priority-tagged ones, and those of a native VLAN.
     #[inline(always)]
-    pub(super) fn follow_first(&mut self, frames: usize) -> bool {
-        let fate = self.fates[0];
-        if fate.is_send()
-            && let Some(others) = self.fates.get_mut(..frames)
-        {
-            others.fill(fate);
-        }
-        fate.is_send()
-    }
-
-    /// The member that all of so many frames go to, if that is one and as many octets of tags are taken off
-    /// each, and the octets of the longest without these. One place takes frames with and without a tag:
-    /// priority-tagged ones, and those of a native VLAN.
-    #[inline(always)]
-    pub(super) fn one_destination(&self, frames: usize) -> Option<(usize, usize)> {
-        let (fate, pop) = (self.fates[0], self.shapes[0].pop());
-        if !fate.is_send()
-            || !are_alike(&self.fates, frames, |fate| fate.0)
-            || !are_alike(&self.shapes, frames, Shape::pop)
-        {
+    pub(super) fn longest(&self, frames: usize) -> Option<usize> {
+        if !are_alike(&self.shapes, frames, Shape::pop) {
             return None;
         }
         let longest = fold(&self.shapes, frames, 0, |longest, shape| shape.octets().max(longest));
-        Some((fate.member(), usize::try_from(longest).ok()?.checked_sub(pop)?))
+        usize::try_from(longest).ok()?.checked_sub(self.shapes[0].pop())
     }
 
     /// Notes a frame that needs no lookup: it is dropped, or goes to a place that is known already.
@@ -251,9 +231,9 @@ impl Scratch {
     /// have left the burst by now.
     #[cold]
     pub(super) fn stand_by(&mut self, frames: usize) {
-        for (fate, class) in self.fates.iter_mut().zip(&self.classes).take(frames) {
-            if *fate == Fate::FLOOD && class.vid() != 0 {
-                *fate = Fate::drop(DropReason::TrunkStandby);
+        for index in 0..frames.min(BURST) {
+            if self.fates[index] == Fate::FLOOD && self.class(index).entry().vid() != 0 {
+                self.fates[index] = Fate::drop(DropReason::TrunkStandby);
             }
         }
     }
@@ -261,7 +241,9 @@ impl Scratch {
     /// Moves everything after `index` one place forward: that frame has left the burst.
     pub(super) fn remove(&mut self, index: usize) {
         self.fates.copy_within(index + 1.., index);
-        self.classes.copy_within(index + 1.., index);
+        for column in &mut self.classes.0 {
+            column.copy_within(index + 1.., index);
+        }
         self.shapes.copy_within(index + 1.., index);
         self.source_macs.copy_within(index + 1.., index);
         self.destination_macs.copy_within(index + 1.., index);

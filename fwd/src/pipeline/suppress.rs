@@ -19,6 +19,7 @@ use wire::neighbor::{
 
 use super::admit::Parsed;
 use super::egress::{Egress, Ingress};
+use super::lanes::Lanes;
 use super::scratch::{Fate, Scratch};
 use crate::frame::Frame;
 use crate::image::{ClassEntry, Image};
@@ -39,7 +40,19 @@ pub(crate) enum Question {
     Solicitation(Discovery),
 }
 
-/// Looks whether a frame says something about an address, and answers it if it can: the frame has the
+/// The frames that say something about an address.
+#[inline(never)]
+pub(super) fn about_addresses<F: Frame>(frames: &[F], scratch: &Scratch) -> Lanes {
+    let mut lanes = Lanes::NONE;
+    for (index, (frame, shape)) in frames.iter().zip(&scratch.shapes).enumerate() {
+        if is_about_addresses(frame.bytes(), shape.pop()) {
+            lanes.insert(index);
+        }
+    }
+    lanes
+}
+
+/// Reports a frame that is [about an address](about_addresses), and answers it if it can: the frame has the
 /// answer in its place then, and goes back.
 #[inline(never)]
 pub(super) fn suppress<K: Kernel, F: Frame>(
@@ -54,7 +67,7 @@ pub(super) fn suppress<K: Kernel, F: Frame>(
     let parsed = scratch.get(index);
     let pop = parsed.shape.pop();
     let goes_on = fate == Fate::FLOOD || fate.is_send();
-    if !goes_on || !is_about_addresses(frame.bytes(), pop) {
+    if !goes_on {
         return;
     }
     let place = (parsed.class.word.fid(), parsed.class.word.member());
@@ -80,7 +93,7 @@ pub(super) fn suppress<K: Kernel, F: Frame>(
         egress.counters.originated();
         scratch.fates[index] = Fate::send(parsed.class.members.index(place.1));
         // Nobody is to be told if it is too long.
-        scratch.classes[index] = ClassEntry::NONE;
+        scratch.classes.set(index, ClassEntry::NONE.wide().0);
     }
 }
 

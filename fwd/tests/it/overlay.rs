@@ -11,6 +11,7 @@ mod questions;
 mod site;
 mod standby;
 mod steady;
+mod storms;
 mod traces;
 
 use std::collections::BTreeMap;

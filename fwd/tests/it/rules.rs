@@ -114,7 +114,7 @@ fn a_flood_to_more_ports_than_there_are_buffers_reaches_them_all() {
 fn of_a_burst_to_one_trunk_only_the_frame_without_room_for_the_tag_is_dropped() {
     let mut bench = bench();
     bench.frame(NOW, T0, &frame(BROADCAST, BOB, Some(10)));
-    let mut burst: ArrayVec<HeapFrame, 32> = ArrayVec::new();
+    let mut burst: ArrayVec<HeapFrame, { fwd::BURST }> = ArrayVec::new();
     for number in 0..4 {
         let mut data = HeapFrame::new(&frame(BOB, ANN, None));
         // The third begins where its buffer does.
@@ -151,7 +151,7 @@ fn a_frame_that_is_chained_because_no_buffer_holds_it_is_too_long_and_no_bug() {
         let mut bench = bench();
         let mut bytes = frame(BROADCAST, ANN, None);
         bytes.resize(octets, 0);
-        let mut burst: ArrayVec<HeapFrame, 32> = ArrayVec::new();
+        let mut burst: ArrayVec<HeapFrame, { fwd::BURST }> = ArrayVec::new();
         burst.push(HeapFrame::chained(&bytes));
         bench.worker.burst(&mut bench.io, A2, &mut burst, 1);
         bench.worker.flush(&mut bench.io, 1);
@@ -162,7 +162,7 @@ fn a_frame_that_is_chained_because_no_buffer_holds_it_is_too_long_and_no_bug() {
 #[test]
 fn a_chained_buffer_is_dropped_whatever_it_holds() {
     let mut bench = bench();
-    let mut burst: ArrayVec<HeapFrame, 32> = ArrayVec::new();
+    let mut burst: ArrayVec<HeapFrame, { fwd::BURST }> = ArrayVec::new();
     burst.push(HeapFrame::chained(&frame(BROADCAST, ANN, None)));
     bench.worker.burst(&mut bench.io, A2, &mut burst, 1);
     bench.worker.flush(&mut bench.io, 1);

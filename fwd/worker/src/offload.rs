@@ -4,7 +4,7 @@ use crate::frame::MbufFrame;
 use crate::io::DpdkIo;
 use bridge_model::catalog::reason::DropReason;
 use bridge_model::types::InterfaceId;
-use fwd::{FrameBurst, Worker};
+use fwd::{FrameBurst, Pause, Worker};
 use rte_rs::{Mbuf, Offload, OffloadError};
 
 /// As [`Worker::burst`]. A frame with work left in it passes as it is if it can, and is finished otherwise.
@@ -15,7 +15,7 @@ pub(crate) fn forward(
     interface: InterfaceId,
     frames: &mut FrameBurst<MbufFrame>,
     now: u64,
-) {
+) -> Pause {
     if !frames.iter().any(|frame| Offload::is_in(frame.as_ref())) {
         return worker.burst(io, interface, frames, now);
     }
@@ -30,6 +30,7 @@ pub(crate) fn forward(
     arrival.forward_finished();
     // Super-frames leave while they are in the cache, and their buffers serve the next VM.
     worker.flush(io, now);
+    Pause::NONE
 }
 
 /// One burst on its way into the pipeline.

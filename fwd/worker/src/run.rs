@@ -11,7 +11,7 @@ use crate::schedule::{Pace, Polling, Schedule, Sweep, Turn};
 use crate::tapper::TapOrders;
 use arrayvec::ArrayVec;
 use bridge_model::types::InterfaceId;
-use fwd::{BURST, FrameBurst, Worker};
+use fwd::{BURST, FrameBurst, Pause, Worker};
 use rte_rs::RxQueue;
 use rtrb::{Consumer, Producer};
 use std::sync::atomic::Ordering;
@@ -46,6 +46,7 @@ pub(crate) struct Rings {
 struct Polled {
     interface: InterfaceId,
     queue: RxQueue,
+    pause: Pause,
 }
 
 /// One worker, on its own thread.
@@ -69,7 +70,7 @@ impl Loop {
         let interface = attachment.interface;
         for queue in attachment.receive.drain(..) {
             let polling = Polling::paced_if(queue.is_of_vm());
-            self.receive.add(Polled { interface, queue }, polling);
+            self.receive.add(Polled { interface, queue, pause: Pause::NONE }, polling);
         }
         self.io.attach(attachment);
     }
@@ -140,12 +141,17 @@ impl Loop {
         self.rings.taps.poll(&mut self.worker);
         let turn = Turn { now, pace: self.pace, sweep };
         let mut burst: FrameBurst<MbufFrame> = ArrayVec::new();
-        let mut busy = self.receive.poll(&turn, |Polled { interface, queue }| {
+        let mut busy = self.receive.poll(&turn, |Polled { interface, queue, pause }| {
+            if pause.skips_turn() && sweep != Sweep::All {
+                // Frames wait, so the worker must not sleep.
+                return true;
+            }
             let has_frames = queue.receive(&mut burst) > 0;
             if has_frames && queue.has_offloads() {
-                offload::forward(&mut self.worker, &mut self.io, *interface, &mut burst, now);
+                *pause =
+                    offload::forward(&mut self.worker, &mut self.io, *interface, &mut burst, now);
             } else if has_frames {
-                self.worker.burst(&mut self.io, *interface, &mut burst, now);
+                *pause = self.worker.burst(&mut self.io, *interface, &mut burst, now);
             }
             has_frames
         });

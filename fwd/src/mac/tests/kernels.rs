@@ -19,6 +19,16 @@ impl Burst for Probe<'_> {
     }
 }
 
+struct Holds<'a>(&'a Bucket, u64);
+
+impl Burst for Holds<'_> {
+    type Output = bool;
+
+    fn run<K: Kernel>(self, kernel: K) -> bool {
+        kernel.holds(BucketRef(self.0), self.1)
+    }
+}
+
 /// The member and word of each key, as found by one kernel.
 struct FindAll<'a>(&'a MacTable, &'a [Hashed]);
 
@@ -72,6 +82,10 @@ proptest! {
         let expected = words.iter().enumerate().skip(1).map(lane).sum::<u32>();
         for isa in Isa::available() {
             prop_assert_eq!(isa.run(Probe(bucket, identity)), expected, "{}", isa.name());
+            for word in words.iter().chain([&identity]) {
+                let is_in_slot = words[1..].contains(word);
+                prop_assert_eq!(isa.run(Holds(bucket, *word)), is_in_slot, "{}", isa.name());
+            }
         }
     }
 }

@@ -67,6 +67,7 @@ impl Burst for Reader<'_> {
                 let Some(hit) = self.table.find(kernel, *key) else {
                     panic!("{}: key {n} missed in pass {pass}", K::NAME);
                 };
+                assert!(!self.table.homes().lack(kernel, *key), "{}: key {n} denied", K::NAME);
                 let own = u16::try_from(n).unwrap() * 2 + 1;
                 assert!((own..=own + 1).contains(&hit.member().0), "another key's entry");
                 if pass % 3 == n as u64 % 3 {

@@ -217,22 +217,21 @@ fn transmit<F>(frames: &mut FrameBurst<F>, mut offer: impl FnMut(&mut FrameBurst
 fn count_sent(counters: &mut CounterWriter, notes: &[Note]) {
     let Some(first) = notes.first() else { return };
     // Mostly it is one port, and often one VID, which vector code sees sooner.
-    let (differ, octets) = notes.iter().fold((0, 0), |(differ, octets), note| {
-        (differ | (note.counters() ^ first.counters()), octets + note.octets())
-    });
+    let (differ, octets) = first.compare(notes);
     let frames = notes.len() as u64;
     if differ == 0 {
         counters.sent(first.port(), frames, octets);
-        counters.sent_vid(first.vid_counter(), frames, octets);
+        counters.vids().sent(first.vid_counter(), frames, octets);
     } else if differ >> 32 == 0 {
         counters.sent(first.port(), frames, octets);
+        let vids = counters.vids();
         for note in notes {
-            counters.sent_vid(note.vid_counter(), 1, note.octets());
+            vids.sent(note.vid_counter(), 1, note.octets());
         }
     } else {
         for note in notes {
             counters.sent(note.port(), 1, note.octets());
-            counters.sent_vid(note.vid_counter(), 1, note.octets());
+            counters.vids().sent(note.vid_counter(), 1, note.octets());
         }
     }
 }

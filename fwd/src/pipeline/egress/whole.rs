@@ -8,8 +8,9 @@ use crate::counters::Note;
 use crate::frame::{BURST, Frame, FrameBurst, Io};
 use crate::image::MemberImage;
 use crate::pipeline::admit::Shape;
+use crate::pipeline::lanes::{Lanes, are_alike};
 use crate::pipeline::rewrite::retag;
-use crate::pipeline::scratch::{Scratch, are_alike};
+use crate::pipeline::scratch::Scratch;
 
 impl<F: Frame> Egress<F> {
     /// Sends a whole burst, of which all frames have as many tags to take off, to one member that
@@ -32,8 +33,8 @@ impl<F: Frame> Egress<F> {
         };
         let queue = &mut bin.data;
         let notes = &mut queue.notes[queue.frames.len()..];
-        let refused = retag_all(frames, shapes, to, notes);
-        if refused == 0 {
+        let refused = retag_alike(frames, shapes, to, notes);
+        if refused == Lanes::NONE {
             return append(&mut queue.frames, frames);
         }
         let refused = withdraw(frames, notes, refused);
@@ -43,7 +44,7 @@ impl<F: Frame> Egress<F> {
         }
     }
 
-    /// Sends a burst that is ready as a whole and leaves by one device. False if it is not: nothing has happened.
+    /// Sends a burst of frames that are all ready, if they leave by one device. False if not: nothing has happened.
     #[inline(always)]
     #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
     pub(in crate::pipeline) fn send_ready<I: Io<Frame = F>>(
@@ -57,17 +58,39 @@ impl<F: Frame> Egress<F> {
         if !are_alike(&scratch.exits, frames.len(), |exit| exit.0) {
             return false;
         }
-        // There is no bin for frames that are not ready.
         let Some(bin) = self.bin_with_room(io, first, frames.len(), now) else { return false };
         let queue = &mut bin.data;
-        if queue.frames.is_empty() {
-            queue.notes = scratch.notes;
-        } else {
-            let notes = queue.notes.iter_mut().skip(queue.frames.len()).zip(&scratch.notes);
-            notes.for_each(|(place, note)| *place = *note);
-        }
+        let notes = queue.notes[queue.frames.len()..].iter_mut();
+        notes.zip(&scratch.notes[..frames.len()]).for_each(|(place, note)| *place = *note);
         append(&mut queue.frames, frames);
         true
+    }
+
+    /// Counts at once those frames, of the ones that storm control has `refused`, that have the reason and the port of
+    /// the first. Returns them: they only have to be given back. None while a capture may want to see each.
+    #[inline(always)]
+    #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
+    pub(in crate::pipeline) fn count_refused(
+        &mut self,
+        frames: &[F],
+        scratch: &Scratch,
+        refused: Lanes,
+        ingress: &Ingress,
+    ) -> Lanes {
+        let Some(first) = refused.first().filter(|_| !self.taps.are_on()) else {
+            return Lanes::NONE;
+        };
+        let (fate, shape) = (scratch.fates[first], scratch.shapes[first]);
+        let (Some(frame), Some(reason)) = (frames.get(first), fate.reason()) else {
+            return Lanes::NONE;
+        };
+        let alike = Lanes::select(frames.len(), |index| {
+            (scratch.fates[index] == fate) & (scratch.shapes[index].origin() == shape.origin())
+        });
+        let origin = ingress.origin(shape);
+        self.count_drop(frame, reason, origin);
+        self.counters.dropped_unsampled(origin.port, reason, alike.count() - 1);
+        alike
     }
 }
 
@@ -76,25 +99,26 @@ impl<F: Frame> Egress<F> {
 #[expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
 fn append<F>(waiting: &mut FrameBurst<F>, frames: &mut FrameBurst<F>) {
     if waiting.is_empty() {
-        *waiting = frames.take();
+        std::mem::swap(waiting, frames);
     } else {
         waiting.extend(frames.drain(..));
     }
 }
 
-/// Gives all frames the tags of `to`, and notes them. Those without headroom have their bits in the result.
+/// Gives all frames the tags of `to`, and notes them. Returns those without headroom.
 #[inline(never)]
-fn retag_all<F: Frame>(
+pub(in crate::pipeline) fn retag_alike<F: Frame>(
     frames: &mut [F],
     shapes: &[Shape; BURST],
     to: MemberImage,
     notes: &mut [Note],
-) -> u32 {
+) -> Lanes {
     // A loop for each common change, in which offsets are constants.
     match (shapes[0].pop(), to.push.count()) {
         (0, 0) => retag_each(frames, (0, 0), shapes, to, notes),
         (0, 1) => retag_each(frames, (0, 1), shapes, to, notes),
         (4, 0) => retag_each(frames, (4, 0), shapes, to, notes),
+        (4, 1) => retag_each(frames, (4, 1), shapes, to, notes),
         change => retag_each(frames, change, shapes, to, notes),
     }
 }
@@ -107,27 +131,27 @@ fn retag_each<F: Frame>(
     shapes: &[Shape; BURST],
     to: MemberImage,
     notes: &mut [Note],
-) -> u32 {
-    let mut refused = 0;
+) -> Lanes {
+    let mut refused = Lanes::NONE;
     for (index, ((frame, shape), note)) in frames.iter_mut().zip(shapes).zip(notes).enumerate() {
         if !retag(frame, change, shape.tci(), to.push) {
             std::hint::cold_path();
-            refused |= 1 << index;
+            refused.insert(index);
         }
         *note = Note::new(to.counters(), octets(frame));
     }
     refused
 }
 
-/// Takes the frames out that have their bit in `refused`, each with its index, and their notes with them.
+/// Takes the frames out that were `refused`, each with its index, and their notes with them.
 #[cold]
 fn withdraw<F>(
     frames: &mut FrameBurst<F>,
     notes: &mut [Note],
-    refused: u32,
+    refused: Lanes,
 ) -> ArrayVec<(usize, F), BURST> {
     // From the end, so that the others keep their places meanwhile.
-    let refused = (0..frames.len()).rev().filter(|index| refused >> index & 1 != 0);
+    let refused = (0..frames.len()).rev().filter(|index| refused.contains(*index));
     refused
         .filter_map(|index| {
             notes.copy_within(index + 1.., index);

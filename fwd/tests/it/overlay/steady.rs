@@ -2,6 +2,7 @@
 //! that differs by one bit, wherever it is, fares as the oracle says, and so do those around it.
 
 use bridge_model::compile::{HostView, InterfaceView, Link};
+use bridge_model::lacp::Distribution;
 use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanTag, Vni};
 use fwd::BURST;
 use fwd::mac::Isa;
@@ -17,28 +18,33 @@ use crate::random::Random;
 const OURS: MacAddr = MacAddr::from_u64(0x0200_0000_ff00);
 const ROUTER: MacAddr = MacAddr::from_u64(0x0800_0000_0001);
 const PEERS: [&str; 2] = ["192.0.2.2", "192.0.2.3"];
-const INTERFACES: [&str; 4] = ["trunk", "up", "vm10", "vm11"];
+const ROUTERS: [&str; 2] = ["198.51.100.2", "198.51.100.3"];
+const INTERFACES: [&str; 5] = ["trunk", "up", "vm10", "vm11", "spare"];
 
 /// Where stations are.
 #[derive(Clone, Copy, Debug, PartialEq)]
-enum Place {
+pub(super) enum Place {
     Trunk,
     Access,
     Host,
     Foreign,
 }
 
-const PLACES: [Place; 4] = [Place::Trunk, Place::Access, Place::Host, Place::Foreign];
+pub(super) const PLACES: [Place; 4] = [Place::Trunk, Place::Access, Place::Host, Place::Foreign];
 /// They differ in one bit, as do the peers, and are the VNIs too.
-const VIDS: [u16; 2] = [10, 11];
+pub(super) const VIDS: [u16; 2] = [10, 11];
 
-struct World {
-    pair: Pair,
+/// At each place, in each VLAN.
+pub(super) const STATIONS: usize = 4;
+
+pub(super) struct World {
+    pub(super) pair: Pair,
     underlay_vid: Option<u16>,
 }
 
 impl World {
-    fn new(underlay_vid: Option<u16>, isa: Isa) -> Self {
+    /// With `edits` of the site's text.
+    pub(super) fn new(underlay_vid: Option<u16>, edits: &[(&str, &str)], isa: Isa) -> Self {
         let vlan = underlay_vid.map(|vid| format!("vlan: {vid}")).unwrap_or_default();
         let site = format!(
             "
@@ -58,18 +64,38 @@ tunnelZones: [{{name: z, kind: vxlan, hosts: [gw, other], bfd: off}}]
 tunnels: [{{name: far, zone: z, remote: 192.0.2.3, bridges: [b10, b11]}}]
 "
         );
+        let site = edits.iter().fold(site, |site, (old, new)| {
+            assert!(site.contains(old), "{old}");
+            site.replacen(old, new, 1)
+        });
         let topology = bridge_model::site::parse("site.yaml", &site).unwrap();
         let view = |text| InterfaceView { name: name(text), mtu: 1500, mac: OURS, link: Link::Up };
-        let mut pair =
-            Pair::of(topology, HostView::new(name("gw"), INTERFACES.map(view).into()), isa);
-        for peer in PEERS {
-            pair.resolve(peer, Some(ROUTER));
+        let mut view = HostView::new(name("gw"), INTERFACES.map(view).into());
+        view.lags_up.extend(topology.lags.keys().cloned());
+        let mut pair = Pair::of(topology, view, isa);
+        for (next_hop, number) in PEERS.iter().chain(&ROUTERS).zip(0..) {
+            pair.resolve(next_hop, Some(MacAddr::from_u64(ROUTER.to_u64() + number)));
         }
+        // The oracle holds no station, and has the first link of an aggregation stand for all.
+        pair.bench.learner.set_max_moves(u32::MAX);
+        let (lags, mut distribution) = (pair.bench.learner.live().lags(), Distribution::default());
+        distribution.set(&[InterfaceId(0)]);
+        lags.lag(&name("bond")).distribute(&distribution);
+        lags.member(&name("bond"), InterfaceId(0)).collect(true);
         Self { pair, underlay_vid }
     }
 
+    /// Every station is heard at its place.
+    pub(super) fn learn(&mut self) {
+        for (place, vid) in PLACES.into_iter().flat_map(|place| VIDS.map(|vid| (place, vid))) {
+            let frames: Vec<_> =
+                (0..STATIONS).map(|number| self.frame((place, place), vid, number)).collect();
+            self.check((place, vid), &frames, "learning");
+        }
+    }
+
     /// A frame between the stations of two places that have this number.
-    fn frame(&self, (from, to): (Place, Place), vid: u16, number: usize) -> Vec<u8> {
+    pub(super) fn frame(&self, (from, to): (Place, Place), vid: u16, number: usize) -> Vec<u8> {
         // No two are one bit apart.
         let station = |place| {
             MacAddr::from_u64(
@@ -105,7 +131,12 @@ tunnels: [{{name: far, zone: z, remote: 192.0.2.3, bridges: [b10, b11]}}]
     }
 
     /// Compares a burst; how many of its frames went to exactly one place.
-    fn check(&mut self, (from, vid): (Place, u16), frames: &[Vec<u8>], at: &str) -> usize {
+    pub(super) fn check(
+        &mut self,
+        (from, vid): (Place, u16),
+        frames: &[Vec<u8>],
+        at: &str,
+    ) -> usize {
         let Pair { oracle, bench, now, .. } = &mut self.pair;
         let interface = InterfaceId(match from {
             Place::Trunk => 0,
@@ -122,16 +153,12 @@ tunnels: [{{name: far, zone: z, remote: 192.0.2.3, bridges: [b10, b11]}}]
     }
 }
 
-fn walk(underlay_vid: Option<u16>, isa: Isa) {
-    const STATIONS: usize = 4;
-    let (mut world, mut random) = (World::new(underlay_vid, isa), Random::new(1));
-    for (place, vid) in PLACES.into_iter().flat_map(|place| VIDS.map(|vid| (place, vid))) {
-        let frames: Vec<_> =
-            (0..STATIONS).map(|number| world.frame((place, place), vid, number)).collect();
-        world.check((place, vid), &frames, "learning");
-    }
+/// Bursts from `places`, which are the first of [`PLACES`].
+fn walk(mut world: World, places: &[Place], isa: Isa) {
+    let mut random = Random::new(1);
+    world.learn();
     let (mut offered, mut direct) = (0, 0);
-    for (from, bits) in PLACES.into_iter().zip([20 * 8, 16 * 8, 70 * 8, 70 * 8]) {
+    for (from, bits) in places.iter().copied().zip([20 * 8, 16 * 8, 70 * 8, 70 * 8]) {
         let is_tunnel = matches!(from, Place::Host | Place::Foreign);
         let reached = if is_tunnel { &PLACES[..2] } else { &PLACES };
         let reached: Vec<_> = reached.iter().copied().filter(|to| *to != from).collect();
@@ -164,11 +191,27 @@ fn walk(underlay_vid: Option<u16>, isa: Isa) {
 #[test]
 fn one_bit_of_one_frame_is_not_overlooked_among_frames_that_are_alike() {
     for isa in Isa::available() {
-        walk(None, isa);
+        walk(World::new(None, &[], isa), &PLACES, isa);
     }
 }
 
 #[test]
 fn nor_is_it_where_the_underlay_has_a_tag() {
-    walk(Some(40), Isa::detect());
+    walk(World::new(Some(40), &[], Isa::detect()), &PLACES, Isa::detect());
+}
+
+#[test]
+fn nor_where_flows_choose_among_links_and_routers() {
+    let members = "{host: gw, interface: trunk}, {host: gw, interface: spare}";
+    let lag = format!("lag: bond}}]\nlags: [{{name: bond, members: [{members}]}}]");
+    let routes =
+        format!("name: gw, routes: [{{to: 192.0.2.0/24, via: [{}]}}],", ROUTERS.join(", "));
+    let edits = [
+        ("host: gw, interface: trunk}]", &*lag),
+        ("192.0.2.1/24", "198.51.100.1/24"),
+        ("name: gw,", &*routes),
+    ];
+    for isa in Isa::available() {
+        walk(World::new(None, &edits, isa), &PLACES[..3], isa);
+    }
 }

@@ -1,0 +1,192 @@
+//! Loops over the columns of a burst that become vector code, and sets of frames. A *lane* is a frame's index in
+//! every column.
+#![expect(clippy::inline_always, reason = "compiled for each instruction set with the burst")]
+
+use std::ops::{BitAnd, BitOr, BitXor, Sub};
+
+use crate::frame::BURST;
+
+/// Some frames of a burst, a bit each.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) struct Lanes(u64);
+
+const _: () = assert!(BURST <= u64::BITS as usize);
+
+/// The bit of each lane. Vector code loads it in fewer steps than it shifts.
+const BITS: &[u64; BURST] = &{
+    let (mut bits, mut index) = ([0; BURST], 0);
+    while index < BURST {
+        bits[index] = 1 << index;
+        index += 1;
+    }
+    bits
+};
+
+impl Lanes {
+    pub(super) const NONE: Self = Self(0);
+
+    /// The first `count`.
+    #[inline(always)]
+    pub(super) const fn all(count: usize) -> Self {
+        Self(if count < u64::BITS as usize { (1 << count) - 1 } else { u64::MAX })
+    }
+
+    /// Those of the first `count` that pass a `test` without branches, which runs as in [`for_lanes`].
+    #[inline(always)]
+    pub(super) fn select(count: usize, mut test: impl FnMut(usize) -> bool) -> Self {
+        let mut bits = 0;
+        for_lanes(
+            count,
+            #[inline(always)]
+            |index| bits |= BITS[index] & u64::from(test(index)).wrapping_neg(),
+        );
+        Self(bits) & Self::all(count)
+    }
+
+    /// Those for which `step` succeeds, which it mostly does. It runs for these lanes only, in order.
+    #[inline(always)]
+    pub(super) fn retain(mut self, mut step: impl FnMut(usize) -> bool) -> Self {
+        let mut rest = self;
+        while let Some(index) = rest.pop() {
+            if !step(index) {
+                std::hint::cold_path();
+                self.0 &= !(1 << index);
+            }
+        }
+        self
+    }
+
+    /// The same for a step that needs its item of a column, which is as long as the burst.
+    #[inline(always)]
+    pub(super) fn retain_with<T>(
+        mut self,
+        column: &mut [T],
+        mut step: impl FnMut(usize, &mut T) -> bool,
+    ) -> Self {
+        if self != Self::all(column.len()) {
+            return self.retain(
+                #[inline(always)]
+                |index| column.get_mut(index).is_some_and(|item| step(index, item)),
+            );
+        }
+        // Counting is cheaper than finding bits.
+        for (index, item) in (0..BURST).zip(column) {
+            if !step(index, item) {
+                std::hint::cold_path();
+                self.0 &= !(1 << index);
+            }
+        }
+        self
+    }
+
+    #[inline(always)]
+    pub(super) const fn first(self) -> Option<usize> {
+        if self.0 == 0 { None } else { Some(self.0.trailing_zeros() as usize % BURST) }
+    }
+
+    /// Those that come before all `others`.
+    #[inline(always)]
+    pub(super) const fn before(self, others: Self) -> Self {
+        Self(self.0 & others.0.wrapping_sub(1) & !others.0)
+    }
+
+    /// Takes the first one out.
+    #[inline(always)]
+    pub(super) fn pop(&mut self) -> Option<usize> {
+        let first = self.first()?;
+        self.0 &= self.0 - 1;
+        Some(first)
+    }
+
+    #[inline(always)]
+    pub(super) const fn insert(&mut self, index: usize) {
+        self.0 |= 1 << index;
+    }
+
+    #[inline(always)]
+    pub(super) const fn contains(self, index: usize) -> bool {
+        self.0 >> index & 1 != 0
+    }
+
+    #[inline(always)]
+    pub(super) const fn count(self) -> u32 {
+        self.0.count_ones()
+    }
+}
+
+impl BitAnd for Lanes {
+    type Output = Self;
+
+    #[inline(always)]
+    fn bitand(self, other: Self) -> Self {
+        Self(self.0 & other.0)
+    }
+}
+
+impl BitOr for Lanes {
+    type Output = Self;
+
+    #[inline(always)]
+    fn bitor(self, other: Self) -> Self {
+        Self(self.0 | other.0)
+    }
+}
+
+impl Sub for Lanes {
+    type Output = Self;
+
+    #[inline(always)]
+    fn sub(self, other: Self) -> Self {
+        Self(self.0 & !other.0)
+    }
+}
+
+/// Runs `step` for the first `count` lanes and up to three more, so that vector code has no remainder. What it makes
+/// of lanes without a frame means nothing.
+#[inline(always)]
+pub(super) fn for_lanes(count: usize, mut step: impl FnMut(usize)) {
+    for index in 0..(count.min(BURST) + 3) & !3 {
+        step(index);
+    }
+}
+
+/// Sets the first `count` lanes and maybe more, without a loop.
+#[inline(always)]
+pub(super) fn fill<T: Copy>(lanes: &mut [T; BURST], count: usize, value: T) {
+    let (few, others) = lanes.split_at_mut(8);
+    few.fill(value);
+    if count > few.len() {
+        others.fill(value);
+    }
+}
+
+/// Folds the first `count` lanes. Those of a full burst, which is what a busy worker gets, without a loop.
+#[inline(always)]
+pub(super) fn fold<T: Copy, A>(
+    lanes: &[T; BURST],
+    count: usize,
+    first: A,
+    step: impl Fn(A, T) -> A,
+) -> A {
+    if count >= BURST {
+        lanes.iter().copied().fold(first, step)
+    } else {
+        lanes[..count].iter().copied().fold(first, step)
+    }
+}
+
+/// Whether the first `count` lanes have the same `part`. Without a way out of the loop, so that it is vector code.
+#[inline(always)]
+pub(super) fn are_alike<T: Copy, W>(lanes: &[T; BURST], count: usize, part: impl Fn(T) -> W) -> bool
+where
+    W: Copy + Default + Eq + BitOr<Output = W> + BitXor<Output = W>,
+{
+    let first = part(lanes[0]);
+    fold(lanes, count, W::default(), |differ, lane| differ | (part(lane) ^ first)) == W::default()
+}
+
+/// The sum of a `part` of the first `count` lanes.
+#[inline(always)]
+pub(super) fn sum<T: Copy>(lanes: &[T; BURST], count: usize, part: impl Fn(T) -> u64) -> u64 {
+    fold(lanes, count, 0, |sum, lane| sum + part(lane))
+}

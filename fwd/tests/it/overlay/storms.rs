@@ -1,0 +1,129 @@
+//! Storms, whose frames are refused and counted together: each frame still fares as the oracle says, new sources are
+//! learned, and a station that moves in the middle of a burst is found by the next frame.
+
+use std::time::Duration;
+
+use bridge_model::catalog::reason::DropReason;
+use bridge_model::types::InterfaceId;
+use fwd::BURST;
+use fwd::counters::Owner;
+use fwd::mac::Isa;
+
+use super::steady::{PLACES, Place, STATIONS, VIDS, World};
+use crate::generate::{name, vid};
+use crate::random::Random;
+
+const LIMITS: &str = "broadcast: {framesPerSecond: 1000, burst: 3}, \
+    multicast: {framesPerSecond: 1000, burst: 5}, unknownUnicast: {framesPerSecond: 1000, burst: 4}";
+const REASONS: [DropReason; 3] =
+    [DropReason::StormBroadcast, DropReason::StormMulticast, DropReason::StormUnknown];
+
+/// What a frame's address is.
+#[derive(Clone, Copy, Debug)]
+enum Address {
+    Known,
+    Unknown,
+    /// Of a source: one that is known at another place. Of a destination: the source.
+    Misplaced,
+    Broadcast,
+    Multicast,
+}
+
+const ADDRESSES: [Address; 5] =
+    [Address::Known, Address::Unknown, Address::Misplaced, Address::Broadcast, Address::Multicast];
+
+/// A frame from the trunk. No unknown address comes twice, since it is learned only after its burst.
+fn frame(world: &World, random: &mut Random, vid: u16, (from, to): (Address, Address)) -> Vec<u8> {
+    let mut frame = world.frame((Place::Trunk, random.pick(&PLACES)), vid, random.below(STATIONS));
+    let mut unknown = || (0x0a00_0000_0000 | random.below(1 << 40)).to_be_bytes();
+    match from {
+        Address::Unknown => frame[6..12].copy_from_slice(&unknown()[2..]),
+        Address::Misplaced => frame[..12].rotate_left(6),
+        _ => {}
+    }
+    match to {
+        Address::Known => {}
+        Address::Unknown => frame[..6].copy_from_slice(&unknown()[2..]),
+        Address::Misplaced => frame.copy_within(6..12, 0),
+        Address::Broadcast => frame[..6].fill(0xff),
+        Address::Multicast => frame[0] |= 1,
+    }
+    frame
+}
+
+fn walk(keys: &str, isa: Isa) {
+    let trunk = format!("interface: trunk, {keys}");
+    let mut world = World::new(None, &[("interface: trunk", &trunk)], isa);
+    let mut random = Random::new(2);
+    for round in 0..120 {
+        let at = format!("{keys}, round {round}, {}", isa.name());
+        // Whoever has moved comes back.
+        world.learn();
+        world.pair.now += Duration::from_millis(random.pick(&[0, 0, 2]));
+        let any = |random: &mut Random| {
+            (random.pick(&VIDS), (random.pick(&ADDRESSES[..3]), random.pick(&ADDRESSES)))
+        };
+        let (usual, rarity) = (any(&mut random), random.pick(&[2, 8, 1000]));
+        let frames: Vec<_> = (0..random.pick(&[9, BURST - 1, BURST]))
+            .map(|_| {
+                let (vid, ends) = if random.one_in(rarity) { any(&mut random) } else { usual };
+                frame(&world, &mut random, vid, ends)
+            })
+            .collect();
+        world.check((Place::Trunk, VIDS[0]), &frames, &at);
+    }
+    let bench = &world.pair.bench;
+    assert_eq!(bench.learned(), world.pair.oracle.learned(), "{keys}, {}", isa.name());
+    let slot = bench.slots.find(&Owner::Port(name("t"))).unwrap();
+    let port = bench.counters.snapshot().ports[slot.index()];
+    let refused = REASONS.map(|reason| port.drops[reason.index()]);
+    assert!(refused[..2].iter().all(|frames| *frames > 500), "{keys}: {refused:?}");
+    assert!(refused[2] > 100, "{keys}: {refused:?}");
+    let block = bench.slots.find_trunk(&name("t")).unwrap();
+    let vids = VIDS.map(|raw| bench.counters.vid(block, vid(raw)));
+    assert_eq!(vids[0].storm_rx + vids[1].storm_rx, refused.iter().sum(), "{keys}");
+    assert_eq!(vids[0].rx.frames + vids[1].rx.frames, port.rx.frames, "{keys}");
+}
+
+#[test]
+fn a_storm_fares_as_its_frames_would_one_by_one() {
+    for isa in Isa::available() {
+        walk(&format!("stormControl: {{{LIMITS}}}"), isa);
+    }
+}
+
+#[test]
+fn a_storm_in_one_vlan_spends_nothing_of_another() {
+    walk(&format!("stormControl: {{perVlan: {{{LIMITS}}}}}"), Isa::detect());
+}
+
+#[test]
+fn the_sources_of_a_storm_meet_the_policy_of_their_port() {
+    // The known stations just fill the limit.
+    for policy in ["learning: false", "macLimit: 8", "macLimit: 8, macLimitPolicy: drop"] {
+        walk(&format!("{policy}, stormControl: {{{LIMITS}}}"), Isa::detect());
+    }
+}
+
+#[test]
+fn only_an_access_port_pauses_and_only_after_a_long_burst_of_nothing_but_storm() {
+    let [trunk, access] =
+        ["trunk", "vm10"].map(|name| format!("interface: {name}, stormControl: {{{LIMITS}}}"));
+    let edits = [("interface: trunk", &*trunk), ("interface: vm10", &*access)];
+    let mut world = World::new(None, &edits, Isa::detect());
+    world.learn();
+    let mut turns = |(from, interface), broadcasts: usize, good: usize| {
+        let mut frames = vec![world.frame((from, Place::Host), VIDS[0], 1); broadcasts + good];
+        frames[..broadcasts].iter_mut().for_each(|frame| frame[..6].fill(0xff));
+        let (bench, now) = (&mut world.pair.bench, 1_000_000);
+        let mut burst = fwd::heap::burst(frames.iter().map(Vec::as_slice));
+        let mut pause = bench.worker.burst(&mut bench.io, InterfaceId(interface), &mut burst, now);
+        bench.worker.flush(&mut bench.io, now);
+        (0..100).take_while(|_| pause.skips_turn()).count()
+    };
+    let (trunk, access) = ((Place::Trunk, 0), (Place::Access, 2));
+    assert_eq!(turns(access, BURST, 0), 0, "the first frames have tokens");
+    assert_eq!([32, 31].map(|broadcasts| turns(access, broadcasts, 0)), [3, 0]);
+    assert_eq!(turns(access, BURST - 1, 1), 0);
+    assert_eq!([turns(trunk, BURST, 0), turns(trunk, BURST, 0)], [0, 0]);
+}
