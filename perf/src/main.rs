@@ -125,7 +125,7 @@ struct Common {
     /// Runs of each point.
     #[arg(long, default_value_t = Effort::FULL.runs)]
     runs: usize,
-    /// Bursts of 32 frames in a run.
+    /// Bursts of 64 frames in a run.
     #[arg(long, default_value_t = Effort::FULL.bursts)]
     bursts: usize,
     /// A few short runs: shows that it works, the figures mean nothing.

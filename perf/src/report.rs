@@ -44,7 +44,7 @@ impl Points {
         match self {
             Self::Fwd(_) => {
                 "in process, one core, no device: a source writes 64-octet frames into 512 buffers \
-                 of 2 KiB, bursts of 32, learning on, stations in random order; TSC cycles per \
+                 of 2 KiB, bursts of 64, learning on, stations in random order; TSC cycles per \
                  packet, median (least, most) of the runs"
             }
             Self::Tunnel(_) => {
@@ -54,7 +54,7 @@ impl Points {
                  VLAN; TSC cycles per packet, median (least, most) of the runs"
             }
             Self::Flood(_) => {
-                "in process, one core, no device: broadcasts of one known station, bursts of 32, \
+                "in process, one core, no device: broadcasts of one known station, bursts of 64, \
                  copied by the device set into buffers that were sent last; TSC cycles per copy \
                  that leaves, median (least, most) of the runs"
             }

@@ -208,7 +208,9 @@ pub fn variants(macs: usize, isa: Isa, effort: Effort) -> Result<Vec<Cost>, Scen
     let of_scenes =
         scenes.iter().zip(0..).map(|((name, _), scene)| Variant { scene, ..usual(name.clone()) });
     let variants: Vec<Variant> = of_scenes
-        .chain([1, 4, 8, 16].map(|burst| Variant { burst, ..usual(format!("bursts of {burst}")) }))
+        .chain(
+            [1, 4, 8, 16, 32].map(|burst| Variant { burst, ..usual(format!("bursts of {burst}")) }),
+        )
         .chain([
             Variant { forward: forward::<0>, ..usual("no prefetch".to_owned()) },
             Variant { forward: forward::<4>, ..ahead(4) },

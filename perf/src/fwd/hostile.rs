@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use bridge_model::types::InterfaceId;
+use fwd::Pause;
 use fwd::frame::{BURST, FrameBurst};
 use fwd::mac::Isa;
 use serde::Serialize;
@@ -21,8 +22,8 @@ const GOOD: InterfaceId = InterfaceId(0);
 const HOSTILE: InterfaceId = InterfaceId(1);
 /// Stations behind the good port; as many are behind each of the others.
 const STATIONS: u32 = 1000;
-/// Bursts between two turns of the learner.
-const BURSTS: usize = 256;
+/// Bursts of each port in a run.
+const BURSTS: usize = 8192 / BURST;
 
 /// What the second port sends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]
@@ -34,7 +35,10 @@ pub enum Neighbor {
     RandomSources,
     /// The same, and the port has storm control.
     LimitedRandomSources,
-    /// Without it, and with addresses that a table hashed by CRC32 would put into one bucket.
+    /// The same, and the port is left out for as many turns as the forwarder asks. Workers do that with an access port.
+    /// The other cases poll it in every turn, as they do a trunk.
+    PausedRandomSources,
+    /// Without storm control, and with addresses that a table hashed by CRC32 would put into one bucket.
     Colliding,
     /// Broadcasts.
     Broadcasts,
@@ -44,9 +48,10 @@ pub enum Neighbor {
 
 impl Neighbor {
     /// Those that are hostile.
-    pub const HOSTILE: [Self; 5] = [
+    pub const HOSTILE: [Self; 6] = [
         Self::RandomSources,
         Self::LimitedRandomSources,
+        Self::PausedRandomSources,
         Self::Colliding,
         Self::Broadcasts,
         Self::LimitedBroadcasts,
@@ -58,6 +63,7 @@ impl Neighbor {
             Self::Ordinary => "ordinary traffic",
             Self::RandomSources => "random sources to unknown destinations",
             Self::LimitedRandomSources => "random sources, with storm control",
+            Self::PausedRandomSources => "random sources, with storm control and back-pressure",
             Self::Colliding => "addresses that collide under CRC32",
             Self::Broadcasts => "broadcast storm",
             Self::LimitedBroadcasts => "broadcast storm, with storm control",
@@ -72,7 +78,7 @@ pub struct HostilePoint {
     pub neighbor: Neighbor,
     /// Cycles per good frame.
     pub good: Summary,
-    /// Cycles per frame of the other port.
+    /// Cycles that the other port takes, per good frame.
     pub hostile: Summary,
     /// The rate of good frames as a part of that beside ordinary traffic.
     pub kept: Summary,
@@ -100,10 +106,20 @@ pub fn measure(isa: Isa, runs: usize) -> Result<Vec<HostilePoint>, SceneError> {
     Ok(points)
 }
 
+/// Sends `bursts` bursts of each port through the function that `instructions` counts in; how many frames left.
+pub fn count(neighbor: Neighbor, isa: Isa, bursts: usize) -> Result<u64, SceneError> {
+    let mut scene = Scene::new(neighbor, isa)?;
+    // Storm control has no tokens left after this.
+    scene.run()?;
+    let before = scene.devices.sent;
+    scene.run_by(bursts, Scene::counted_forwarding)?;
+    Ok(scene.devices.sent - before)
+}
+
 fn site(neighbor: Neighbor) -> String {
     let storm = match neighbor {
         Neighbor::LimitedBroadcasts => "{broadcast: 1000}",
-        Neighbor::LimitedRandomSources => "{unknownUnicast: 1000}",
+        Neighbor::LimitedRandomSources | Neighbor::PausedRandomSources => "{unknownUnicast: 1000}",
         _ => "{broadcast: unlimited, unknownUnicast: unlimited}",
     };
     format!(
@@ -128,6 +144,8 @@ struct Scene {
     colliding: Colliding,
     /// Frames made so far.
     made: u64,
+    /// What the last burst asked for.
+    pause: Pause,
     ticks: u64,
     turns: u64,
 }
@@ -150,6 +168,7 @@ impl Scene {
             burst: FrameBurst::new(),
             colliding: Colliding::new(),
             made: 0,
+            pause: Pause::NONE,
             ticks: 0,
             turns: 0,
         };
@@ -190,9 +209,9 @@ impl Scene {
         }
         match self.neighbor {
             Neighbor::Ordinary => known,
-            Neighbor::RandomSources | Neighbor::LimitedRandomSources => {
-                (individual(word), individual(scatter(word)))
-            }
+            Neighbor::RandomSources
+            | Neighbor::LimitedRandomSources
+            | Neighbor::PausedRandomSources => (individual(word), individual(scatter(word))),
             Neighbor::Colliding => {
                 (self.colliding.address(word), self.colliding.address(scatter(word)))
             }
@@ -205,9 +224,16 @@ impl Scene {
         self.ticks += 1;
         let begin = fwd::time_stamp();
         self.rig.hand.worker.poll_image();
-        self.rig.hand.worker.burst(&mut self.devices, port, &mut self.burst, self.ticks);
+        self.pause =
+            self.rig.hand.worker.burst(&mut self.devices, port, &mut self.burst, self.ticks);
         self.rig.hand.worker.flush(&mut self.devices, self.ticks);
         fwd::time_stamp() - begin
+    }
+
+    /// The forwarder and nothing else: what runs in here is what `instructions` counts.
+    #[inline(never)]
+    fn counted_forwarding(&mut self, port: InterfaceId) -> u64 {
+        self.forward(port)
     }
 
     /// The learner's turn; the table does not age while a measurement lasts.
@@ -216,33 +242,46 @@ impl Scene {
         self.rig.control.learner.turn(Duration::from_nanos(self.turns));
     }
 
-    /// Cycles per frame of the good port and of the other one. Every good frame has to leave once.
+    /// Cycles per good frame that the good port takes, and the other one. Every good frame has to leave once.
     fn run(&mut self) -> Result<(f64, f64), SceneError> {
-        let (mut good, mut hostile) = (Vec::with_capacity(BURSTS), Vec::with_capacity(BURSTS));
-        let (mut sent, mut copies) = (0, 0);
-        for _ in 0..BURSTS {
+        self.run_by(BURSTS, Self::forward)
+    }
+
+    fn run_by(
+        &mut self,
+        bursts: usize,
+        forward: impl Fn(&mut Self, InterfaceId) -> u64,
+    ) -> Result<(f64, f64), SceneError> {
+        let (mut good, mut hostile) = (Vec::with_capacity(bursts), Vec::with_capacity(bursts));
+        let (mut sent, mut copies, mut pause) = (0, 0, Pause::NONE);
+        for _ in 0..bursts {
             let before = (self.devices.sent, self.devices.copies);
             for _ in 0..BURST {
                 let addresses = self.addresses(GOOD);
                 self.push(addresses);
             }
-            good.push(self.forward(GOOD));
+            good.push(forward(self, GOOD));
             sent += self.devices.sent - before.0;
             copies += self.devices.copies - before.1;
+            if self.neighbor == Neighbor::PausedRandomSources && pause.skips_turn() {
+                continue;
+            }
             for _ in 0..BURST {
                 let addresses = self.addresses(HOSTILE);
                 self.push(addresses);
             }
-            hostile.push(self.forward(HOSTILE));
+            hostile.push(forward(self, HOSTILE));
+            pause = self.pause;
             self.learn();
         }
-        let offered = (BURSTS * BURST) as u64;
+        let offered = (bursts * BURST) as u64;
         if sent != offered || copies != 0 || !self.rig.hand.is_balanced() {
             let (expected, expected_copies) = (offered, 0);
             return Err(SceneError::Lost { offered, sent, expected, copies, expected_copies });
         }
         let each = |bursts| undisturbed(bursts) / as_float(BURST as u64);
-        Ok((each(good), each(hostile)))
+        let polled = as_float(hostile.len() as u64) / as_float(bursts as u64);
+        Ok((each(good), each(hostile) * polled))
     }
 }
 

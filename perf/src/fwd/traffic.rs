@@ -18,7 +18,7 @@ const TAGGED_OCTETS: u16 = 60 + 4;
 const UNTAGGED_OCTETS: u16 = 60;
 /// Bursts between two time stamps, so that reading the clock costs next to nothing per packet. Their
 /// buffers go round.
-pub(super) const BATCH: usize = 16;
+pub(super) const BATCH: usize = 512 / BURST;
 
 /// Which way frames go.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize)]

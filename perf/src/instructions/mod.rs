@@ -18,6 +18,7 @@ use ::fwd::mac::Isa;
 use clap::ValueEnum;
 
 use crate::fwd::flood::{self, Target};
+use crate::fwd::hostile::{self, Neighbor};
 use crate::fwd::tunnel::{self, Way, Wrapping};
 use crate::fwd::{self, Direction, Order, SceneError};
 
@@ -43,12 +44,16 @@ pub enum Scene {
     FloodPorts,
     /// A broadcast to eight tunnels.
     FloodTunnels,
+    /// A frame between known stations, and a broadcast that storm control refuses.
+    StormBroadcasts,
+    /// A frame between known stations, and one between unknown ones that storm control refuses.
+    StormSources,
 }
 
 /// Where a flood goes.
 const COPIES: u16 = 8;
 /// Bursts that are counted: enough for what happens once to vanish, few enough for valgrind.
-const BURSTS: usize = 64;
+const BURSTS: usize = 2048 / ::fwd::BURST;
 
 impl Scene {
     /// As the command line and the budget call it.
@@ -75,6 +80,8 @@ impl Scene {
             Self::VxlanDecap => vxlan(Way::Decapsulate),
             Self::FloodPorts => flood(Target::Ports),
             Self::FloodTunnels => flood(Target::Tunnels),
+            Self::StormBroadcasts => hostile::count(Neighbor::LimitedBroadcasts, isa, BURSTS),
+            Self::StormSources => hostile::count(Neighbor::LimitedRandomSources, isa, BURSTS),
         }
     }
 }
