@@ -87,6 +87,17 @@ fn counter(port: &Port, name: &str) -> Option<u64> {
     all.iter().find(|counter| counter.name == name).map(|counter| counter.value)
 }
 
+#[test]
+fn a_vm_with_room_takes_a_whole_burst() {
+    let host = Host::new(1500);
+    let (mut port, mut vm) = (host.server(), host.vm(Role::Client));
+    host.both_ways(&mut port, &mut vm);
+    let mut burst: Burst =
+        (0..BURST).filter_map(|_| host.world.pool.frame(&frame(64, &[]))).collect();
+
+    assert_eq!(port.tx.transmit(&mut burst), BURST);
+}
+
 /// Frames cross, the VM goes and comes again, and they cross again.
 fn outlives_its_vm(mtu: u16, role: Role, vm_role: Role) {
     let host = Host::new(mtu);

@@ -6,7 +6,8 @@
 use crate::mbuf::HEADROOM;
 use crate::mempool::Mempool;
 use dpdk_sys::rte_mbuf;
-use std::mem::MaybeUninit;
+use std::arch::x86_64::{__m128i, _MM_HINT_T0, _mm_prefetch};
+use std::mem::{MaybeUninit, offset_of};
 use std::os::fd::BorrowedFd;
 
 /// Room for a buffer in a burst.
@@ -79,18 +80,29 @@ pub(super) const fn frame_of(buffer: *mut rte_mbuf) -> *mut u8 {
 /// # Safety
 /// The caller has [taken](take) it, and `len` is at most the pool's data room.
 #[inline]
-#[expect(clippy::cast_possible_truncation, reason = "a data room has 16 bits")]
 pub(super) unsafe fn set_frame(buffer: *mut rte_mbuf, len: u32) {
-    // SAFETY: it is the caller's alone.
-    let head = unsafe { &mut *buffer };
-    (head.data_off, head.ol_flags, head.packet_type) = (HEADROOM, 0, 0);
-    (head.pkt_len, head.data_len) = (len, len as u16);
+    // Two stores, since each takes a place in the queue behind those that wait for the peer's core.
+    let store = |offset, words: [u32; 4]| {
+        // SAFETY: both are 16 bytes, any of which are valid.
+        let words = unsafe { std::mem::transmute::<[u32; 4], __m128i>(words) };
+        // SAFETY: the buffer is the caller's alone, and has integers at these aligned offsets.
+        unsafe { buffer.wrapping_byte_add(offset).cast::<__m128i>().write_volatile(words) };
+    };
+    // `data_off` and `refcnt`, `nb_segs` and `port`, `ol_flags`
+    store(offset_of!(rte_mbuf, data_off), [u32::from(HEADROOM) | 1 << 16, 1, 0, 0]);
+    // `packet_type`, `pkt_len`, `data_len` and `vlan_tci`, `hash`
+    store(offset_of!(rte_mbuf, packet_type), [0, len, len, 0]);
+}
+
+/// An address in the second cache line of a frame, or in its only one.
+#[inline]
+pub(super) fn second_line(frame: *const u8, len: u32) -> *const u8 {
+    frame.wrapping_add(len.wrapping_sub(1).min(64) as usize)
 }
 
 /// Asks for a cache line that will be read.
 #[inline]
 pub(super) fn prefetch(address: *const u8) {
-    use std::arch::x86_64::{_MM_HINT_T0, _mm_prefetch};
     // SAFETY: a hint, which faults at no address.
     unsafe { _mm_prefetch::<_MM_HINT_T0>(address.cast()) }
 }

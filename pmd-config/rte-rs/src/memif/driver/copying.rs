@@ -1,6 +1,6 @@
 //! A ring whose frames are copied from and to the pool, in either role.
 
-use super::buffers::{self, Place, frame_of, prefetch, prefetch_to_write};
+use super::buffers::{self, Place, frame_of, prefetch, prefetch_to_write, second_line};
 use super::cursor::{Cursor, Tally, at_most};
 use crate::SharedMemory;
 use crate::devargs::Role;
@@ -56,8 +56,8 @@ impl Copying {
     /// Gives the peer the slots that have been read.
     #[inline]
     pub(super) fn refill(&mut self) {
-        let end = self.cursor.next.wrapping_add(self.lead());
-        let mut position = self.cursor.ours;
+        let end = self.cursor.next.get().wrapping_add(self.lead());
+        let mut position = self.cursor.ours.get();
         while self.first.is_some() && position != end {
             self.cursor.ring.set(position, self.empty(position));
             position = position.wrapping_add(1);
@@ -73,9 +73,10 @@ impl Copying {
             return 0;
         }
         for ahead in 0..wanted {
-            let slot = self.cursor.ring.get(self.cursor.next.wrapping_add(ahead));
+            let slot = self.cursor.ring.get(self.cursor.next.get().wrapping_add(ahead));
             if let Some(bytes) = self.bytes(slot) {
                 prefetch(bytes);
+                prefetch(second_line(bytes, slot.len));
             }
         }
         let (mut count, mut octets) = (0, 0);
@@ -110,8 +111,8 @@ impl Copying {
     unsafe fn read(&mut self, to: *mut u8) -> Option<u32> {
         let (room, mut len, mut is_whole) = (u32::from(self.pool.data_room()), 0, true);
         loop {
-            let part = self.cursor.ring.get(self.cursor.next);
-            self.cursor.next = self.cursor.next.wrapping_add(1);
+            let part = self.cursor.ring.get(self.cursor.next.get());
+            self.cursor.next.advance(1);
             if part.len <= room - len
                 && let Some(from) = self.bytes(part)
             {
@@ -138,9 +139,12 @@ impl Copying {
         let frames: &[Mbuf] = unsafe { std::slice::from_raw_parts(raw.as_ptr().cast(), raw.len()) };
         let lead = self.lead();
         let wanted = at_most(self.cursor.usable(lead, frames.len(), tally), frames.len());
-        for ahead in 0..wanted {
-            if let Some(bytes) = self.bytes(self.empty(self.cursor.next.wrapping_add(ahead))) {
+        self.cursor.prefetch(wanted);
+        for (ahead, frame) in (0..wanted).zip(frames) {
+            if let Some(bytes) = self.bytes(self.empty(self.cursor.next.get().wrapping_add(ahead)))
+            {
                 prefetch_to_write(bytes);
+                prefetch_to_write(second_line(bytes, frame.frame_len()));
             }
         }
         let (mut count, mut octets, mut are_plain) = (0_u16, 0, true);
@@ -155,7 +159,6 @@ impl Copying {
             octets += frame.frame_len();
         }
         self.cursor.send();
-        self.cursor.prefetch(self.cursor.known(lead).min(wanted));
         if are_plain {
             // SAFETY: a pointer is a place that is filled.
             let sent = unsafe { std::slice::from_raw_parts(raw.as_ptr().cast(), count.into()) };
@@ -172,12 +175,12 @@ impl Copying {
     /// Puts a frame of one part into the next slot, if it fits.
     #[inline]
     fn write(&mut self, frame: &Mbuf) -> bool {
-        let (slot, len) = (self.empty(self.cursor.next), u32::from(frame.head().data_len));
+        let (slot, len) = (self.empty(self.cursor.next.get()), u32::from(frame.head().data_len));
         let Some(to) = self.bytes(slot).filter(|_| len <= slot.len) else { return false };
         // SAFETY: the slot's buffer is in its region, and has room.
         unsafe { copy(frame.bytes().as_ptr(), to, len as usize) };
-        self.cursor.ring.set(self.cursor.next, Descriptor { flags: 0, len, ..slot });
-        self.cursor.next = self.cursor.next.wrapping_add(1);
+        self.cursor.ring.set(self.cursor.next.get(), Descriptor { flags: 0, len, ..slot });
+        self.cursor.next.advance(1);
         true
     }
 
@@ -187,7 +190,7 @@ impl Copying {
         self.cursor.look(tally);
         let mut start = 0;
         for ahead in 0..self.cursor.known(self.lead()) {
-            let position = self.cursor.next.wrapping_add(ahead);
+            let position = self.cursor.next.get().wrapping_add(ahead);
             let slot = self.empty(position);
             let Some(to) = self.bytes(slot).filter(|_| slot.len > 0) else {
                 tally.is_broken.store(true, Relaxed);
@@ -207,7 +210,7 @@ impl Copying {
             let flags = if start < frame.frame_len() { Descriptor::NEXT } else { 0 };
             self.cursor.ring.set(position, Descriptor { flags, len, ..slot });
             if flags == 0 {
-                self.cursor.next = position.wrapping_add(1);
+                self.cursor.next.set(position.wrapping_add(1));
                 return true;
             }
         }

@@ -31,33 +31,58 @@ impl Tally {
     }
 }
 
+/// A position in a ring, stored in 32 bits. The compiler loads 16 bits as 32, and such a load behind a
+/// narrower store waits for every earlier store, those to the peer's cache lines among them.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Position(u32);
+
+impl Position {
+    pub(super) const START: Self = Self(0);
+
+    #[inline]
+    #[expect(clippy::cast_possible_truncation, reason = "it has 16 bits")]
+    pub(super) const fn get(self) -> u16 {
+        self.0 as u16
+    }
+
+    #[inline]
+    pub(super) fn set(&mut self, position: u16) {
+        self.0 = position.into();
+    }
+
+    #[inline]
+    pub(super) fn advance(&mut self, slots: u16) {
+        self.set(self.get().wrapping_add(slots));
+    }
+}
+
 #[derive(Debug)]
 pub(super) struct Cursor {
     pub(super) ring: Ring,
     role: Role,
     /// The slot to use next.
-    pub(super) next: u16,
+    pub(super) next: Position,
     /// The peer's position when it was last read.
-    pub(super) theirs: u16,
+    pub(super) theirs: Position,
     /// Our position as the peer was last told.
-    pub(super) ours: u16,
+    pub(super) ours: Position,
 }
 
 impl Cursor {
     pub(super) const fn new(ring: Ring, role: Role) -> Self {
-        Self { ring, role, next: 0, theirs: 0, ours: 0 }
+        Self { ring, role, next: Position::START, theirs: Position::START, ours: Position::START }
     }
 
     /// Reads the peer's position, which may only move forwards, over slots that are the peer's.
     #[inline]
     pub(super) fn look(&mut self, tally: &Tally) {
         let (position, limit) = match self.role {
-            Role::Server => (self.ring.head(), self.ours.wrapping_add(self.ring.slots())),
-            Role::Client => (self.ring.tail(), self.ours),
+            Role::Server => (self.ring.head(), self.ours.get().wrapping_add(self.ring.slots())),
+            Role::Client => (self.ring.tail(), self.ours.get()),
         };
         let position = position.load(Acquire);
-        if position.wrapping_sub(self.theirs) <= limit.wrapping_sub(self.theirs) {
-            self.theirs = position;
+        if position.wrapping_sub(self.theirs.get()) <= limit.wrapping_sub(self.theirs.get()) {
+            self.theirs.set(position);
         } else {
             tally.is_broken.store(true, Relaxed);
         }
@@ -75,12 +100,12 @@ impl Cursor {
 
     #[inline]
     pub(super) const fn known(&self, lead: u16) -> u16 {
-        self.theirs.wrapping_add(lead).wrapping_sub(self.next)
+        self.theirs.get().wrapping_add(lead).wrapping_sub(self.next.get())
     }
 
     #[inline]
     pub(super) fn publish(&mut self, position: u16) {
-        self.ours = position;
+        self.ours.set(position);
         match self.role {
             Role::Server => self.ring.tail().store(position, Release),
             Role::Client => self.ring.head().store(position, Release),
@@ -90,8 +115,8 @@ impl Cursor {
     /// Gives the peer the frames before `next`.
     #[inline]
     pub(super) fn send(&mut self) {
-        if self.ours != self.next {
-            self.publish(self.next);
+        if self.ours.get() != self.next.get() {
+            self.publish(self.next.get());
             self.ring.notify();
         }
     }
@@ -100,7 +125,9 @@ impl Cursor {
     #[inline]
     pub(super) fn prefetch(&self, count: u16) {
         for line in 0..count / PER_LINE {
-            prefetch_to_write(self.ring.address(self.next.wrapping_add(line * PER_LINE)).as_ptr());
+            prefetch_to_write(
+                self.ring.address(self.next.get().wrapping_add(line * PER_LINE)).as_ptr(),
+            );
         }
     }
 }

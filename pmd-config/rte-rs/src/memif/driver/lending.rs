@@ -3,13 +3,12 @@
 //! Which buffer a slot has is kept in private memory. Of a descriptor only the length and the flag
 //! for more parts are read back.
 
-use super::buffers::{self, Place, PoolFile, frame_of, prefetch_to_write};
-use super::cursor::{Cursor, Tally, at_most};
+use super::buffers::{self, Place, PoolFile, frame_of, prefetch_to_write, second_line};
+use super::cursor::{Cursor, Position, Tally, at_most};
 use crate::devargs::Role;
 use crate::mbuf::Mbuf;
 use crate::memif::{Descriptor, Ring};
 use crate::mempool::Mempool;
-use crate::queue::BURST;
 use dpdk_sys::rte_mbuf;
 use std::ops::Range;
 use std::ptr::NonNull;
@@ -26,7 +25,7 @@ pub(super) struct Lending {
     cursor: Cursor,
     /// By slot. Those from `oldest` up to our position are filled, and can be given back as they are.
     lent: Box<[Place]>,
-    oldest: u16,
+    oldest: Position,
     pool: Mempool,
     file: PoolFile,
 }
@@ -37,7 +36,7 @@ unsafe impl Send for Lending {}
 impl Lending {
     pub(super) fn new(ring: Ring, pool: Mempool, file: PoolFile) -> Self {
         let lent = Box::new_uninit_slice(ring.slots().into());
-        Self { cursor: Cursor::new(ring, Role::Client), lent, oldest: 0, pool, file }
+        Self { cursor: Cursor::new(ring, Role::Client), lent, oldest: Position::START, pool, file }
     }
 
     /// The slots of `count` positions, as far as the end of the ring.
@@ -51,8 +50,8 @@ impl Lending {
     #[inline]
     pub(super) fn refill(&mut self) {
         let (slots, len) = (self.cursor.ring.slots(), self.pool.data_room().into());
-        let (step, file, mut head) = (REFILL.min(slots), self.file, self.cursor.ours);
-        while slots - head.wrapping_sub(self.oldest) >= step {
+        let (step, file, mut head) = (REFILL.min(slots), self.file, self.cursor.ours.get());
+        while slots - head.wrapping_sub(self.oldest.get()) >= step {
             let run = self.run(head, step);
             let places = &mut self.lent[run.clone()];
             if buffers::take(&self.pool, places).is_none() {
@@ -65,7 +64,7 @@ impl Lending {
             }
             head = head.wrapping_add(step);
         }
-        if head != self.cursor.ours {
+        if head != self.cursor.ours.get() {
             self.cursor.publish(head);
         }
     }
@@ -75,19 +74,36 @@ impl Lending {
         let wanted = at_most(self.cursor.usable(0, 2 * places.len(), tally), places.len());
         let count = if wanted == 0 { 0 } else { self.take_frames(wanted, places, tally) };
         self.refill();
+        self.prefetch_burst(places.len());
         count
+    }
+
+    /// Asks for the frames of the next burst, which then cross from the server's core during this one.
+    #[inline]
+    fn prefetch_burst(&self, frames: usize) {
+        let count = at_most(self.cursor.known(0), frames);
+        self.cursor.prefetch(count);
+        for lent in &self.lent[self.run(self.cursor.next.get(), count)] {
+            // SAFETY: the server's position is not past ours, so the slot has a buffer.
+            let frame = frame_of(unsafe { lent.assume_init() });
+            prefetch_to_write(frame);
+            prefetch_to_write(frame.wrapping_sub(1));
+        }
     }
 
     #[inline]
     fn take_frames(&mut self, wanted: u16, places: &mut [Place], tally: &Tally) -> usize {
-        let (run, room) = (self.run(self.cursor.next, wanted), self.pool.data_room().into());
+        let (run, room) = (self.run(self.cursor.next.get(), wanted), self.pool.data_room().into());
         let (mut count, mut octets) = (0, 0);
         let slots = self.cursor.ring.all()[run.clone()].iter().zip(&self.lent[run]);
         for ((slot, lent), place) in slots.zip(places) {
             // SAFETY: the server's position is not past ours, so the slot has a buffer.
             let buffer = unsafe { lent.assume_init() };
-            prefetch_to_write(frame_of(buffer));
-            let (flags, len) = slot.flags_and_len();
+            let (frame, (flags, len)) = (frame_of(buffer), slot.flags_and_len());
+            prefetch_to_write(frame);
+            // A tag or a tunnel's headers go into the line before, and an inner frame reaches into the line behind.
+            prefetch_to_write(frame.wrapping_sub(1));
+            prefetch_to_write(second_line(frame, len));
             if flags & Descriptor::NEXT != 0 || len > room {
                 break;
             }
@@ -97,12 +113,11 @@ impl Lending {
             count += 1;
             octets += len;
         }
-        self.cursor.next = self.cursor.next.wrapping_add(count);
-        self.oldest = self.cursor.next;
+        self.cursor.next.advance(count);
+        self.oldest.set(self.cursor.next.get());
         if count == 0 {
             self.skip_frame(tally);
         }
-        self.cursor.prefetch(at_most(self.cursor.known(0), BURST));
         tally.count(count.into(), octets);
         count.into()
     }
@@ -112,22 +127,22 @@ impl Lending {
     fn skip_frame(&mut self, tally: &Tally) {
         let mut goes_on = true;
         while goes_on && self.cursor.known(0) > 0 {
-            goes_on = self.cursor.ring.get(self.cursor.next).flags & Descriptor::NEXT != 0;
-            self.cursor.next = self.cursor.next.wrapping_add(1);
+            goes_on = self.cursor.ring.get(self.cursor.next.get()).flags & Descriptor::NEXT != 0;
+            self.cursor.next.advance(1);
         }
-        self.reclaim(self.cursor.next);
+        self.reclaim(self.cursor.next.get());
         tally.count_error();
     }
 
     /// Gives the pool the buffers before a position, which is not past ours.
     #[inline]
     fn reclaim(&mut self, end: u16) {
-        while self.oldest != end {
-            let count = end.wrapping_sub(self.oldest).min(RECLAIM);
-            let places = &self.lent[self.run(self.oldest, count)];
+        while self.oldest.get() != end {
+            let count = end.wrapping_sub(self.oldest.get()).min(RECLAIM);
+            let places = &self.lent[self.run(self.oldest.get(), count)];
             // SAFETY: they are filled, and `oldest` moves past them.
             unsafe { buffers::give_back(&self.pool, places) };
-            self.oldest = self.oldest.wrapping_add(at_most(count, places.len()));
+            self.oldest.advance(at_most(count, places.len()));
         }
     }
 
@@ -136,9 +151,12 @@ impl Lending {
     #[inline(never)]
     pub(super) unsafe fn transmit(&mut self, frames: &mut [*mut rte_mbuf], tally: &Tally) -> usize {
         let slots = self.cursor.ring.slots();
-        if self.cursor.next.wrapping_sub(self.oldest) >= RECLAIM.min(slots / 2) {
+        prefetch_to_write(self.cursor.ring.head().as_ptr().cast());
+        // Asking for them a burst earlier gains nothing.
+        self.cursor.prefetch(at_most(self.cursor.known(slots), frames.len()));
+        if self.cursor.next.get().wrapping_sub(self.oldest.get()) >= RECLAIM.min(slots / 2) {
             self.cursor.look(tally);
-            self.reclaim(self.cursor.theirs);
+            self.reclaim(self.cursor.theirs.get());
         }
         let mut taken = 0;
         while taken < frames.len() && self.cursor.known(slots) > 0 {
@@ -151,7 +169,6 @@ impl Lending {
             }
         }
         self.cursor.send();
-        self.cursor.prefetch(at_most(self.cursor.known(slots), taken));
         taken
     }
 
@@ -161,7 +178,7 @@ impl Lending {
     /// As for [`transmit`](Self::transmit).
     #[inline]
     unsafe fn lend(&mut self, frames: &[*mut rte_mbuf], tally: &Tally) -> usize {
-        let run = self.run(self.cursor.next, self.cursor.known(self.cursor.ring.slots()));
+        let run = self.run(self.cursor.next.get(), self.cursor.known(self.cursor.ring.slots()));
         let (pool, file, mut count, mut octets) = (self.pool.clone(), self.file, 0, 0);
         let slots = self.cursor.ring.all()[run.clone()].iter().zip(&mut self.lent[run]);
         for ((slot, lent), &buffer) in slots.zip(frames) {
@@ -176,7 +193,7 @@ impl Lending {
             count += 1;
             octets += head.pkt_len;
         }
-        self.cursor.next = self.cursor.next.wrapping_add(count);
+        self.cursor.next.advance(count);
         tally.count(count.into(), octets);
         count.into()
     }
@@ -196,6 +213,6 @@ impl Lending {
 /// Only once the server has hung up: it may write to these buffers until then.
 impl Drop for Lending {
     fn drop(&mut self) {
-        self.reclaim(self.cursor.ours);
+        self.reclaim(self.cursor.ours.get());
     }
 }
