@@ -145,16 +145,20 @@ fn a_known_destination_is_reached_by_the_same_member_as_by_flooding() {
         let flow = |(from, octets): (u64, usize)| frame(BOB, BOB + from, tag, octets + tag_octets);
         let frames: Vec<_> = (1..=30).zip(lengths).map(flow).collect();
         let frames: Vec<&[u8]> = frames.iter().map(Vec::as_slice).collect();
-        let by_members = |bench: &mut Bench| {
-            let mut sent = bench.burst(NOW, by, &frames).sent;
+        let by_members = |bench: &mut Bench, frames: &[&[u8]]| {
+            let mut sent = bench.burst(NOW, by, frames).sent;
             sent.retain(|(to, _)| MEMBERS.contains(to));
             sent.sort_by_key(|(to, _)| *to);
             sent
         };
-        let flooded = by_members(&mut bench);
+        let flooded = by_members(&mut bench, &frames);
         assert_eq!(flooded.len(), 24);
         bench.frame(NOW, MEMBERS[0], &frame(BROADCAST, BOB, Some(10), 64));
-        assert_eq!(by_members(&mut bench), flooded);
+        assert_eq!(by_members(&mut bench, &frames), flooded);
+        // Without those that are too long, the burst is distributed as a whole.
+        let fitting: Vec<_> =
+            frames.iter().copied().filter(|frame| frame.len() <= 1414 + tag_octets).collect();
+        assert_eq!(by_members(&mut bench, &fitting), flooded);
         distribute(&bench, &[]);
         assert_eq!(bench.burst(NOW, by, &frames).dropped, [DropReason::TxLinkDown; 30]);
     }

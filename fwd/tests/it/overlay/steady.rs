@@ -212,6 +212,15 @@ fn nor_where_flows_choose_among_links_and_routers() {
         ("name: gw,", &*routes),
     ];
     for isa in Isa::available() {
-        walk(World::new(None, &edits, isa), &PLACES[..3], isa);
+        let mut world = World::new(None, &edits, isa);
+        world.learn();
+        // A priority tag gives way to that of the aggregation.
+        let with_priority = |number| {
+            let frame = world.frame((Place::Access, Place::Trunk), VIDS[0], number);
+            [&frame[..12], &[0x81, 0, 0xa0, 0], &frame[12..]].concat()
+        };
+        let frames: Vec<_> = (0..STATIONS).map(with_priority).collect();
+        assert_eq!(world.check((Place::Access, VIDS[0]), &frames, isa.name()), STATIONS);
+        walk(world, &PLACES[..3], isa);
     }
 }
