@@ -81,7 +81,19 @@ start() {
     trap 'kill -KILL "${started[@]}" 2>/dev/null || true; wait 2>/dev/null' EXIT
 }
 
-until_the_end() { cat >/dev/null; }
+# Fails if a program that was started has ended.
+all_run() {
+    local process
+    for process in "${started[@]}"; do
+        kill -0 "$process"
+    done
+}
+
+until_the_end() {
+    while read -r -t 1 _ || (($? > 128)); do
+        all_run
+    done
+}
 
 # Says in a description that PACKAGE is missing unless there is PROGRAM.
 needs() { command -v "$1" >/dev/null || echo "missing = \"$2\""; }
