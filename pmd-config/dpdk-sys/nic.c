@@ -119,3 +119,22 @@ sluice_mbuf_join_bulk(struct rte_mbuf **mbufs, unsigned int count)
 	for (unsigned int i = 0; i < count; i++)
 		rte_pktmbuf_linearize(mbufs[i]);
 }
+
+/* A NIC that knows the tunnel reports on the inner checksum, and perhaps on the outer one beside it. */
+static bool
+is_udp_verified(const struct rte_mbuf *frame)
+{
+	if (frame->packet_type & RTE_PTYPE_TUNNEL_MASK)
+		return (frame->ol_flags & RTE_MBUF_F_RX_OUTER_L4_CKSUM_MASK) ==
+		       RTE_MBUF_F_RX_OUTER_L4_CKSUM_GOOD;
+	return (frame->packet_type & RTE_PTYPE_L4_MASK) == RTE_PTYPE_L4_UDP &&
+	       (frame->ol_flags & RTE_MBUF_F_RX_L4_CKSUM_MASK) == RTE_MBUF_F_RX_L4_CKSUM_GOOD;
+}
+
+void
+sluice_mbuf_mark_verified(struct rte_mbuf **mbufs, unsigned int count, uint64_t flag)
+{
+	for (unsigned int at = 0; at < count; at++)
+		if (is_udp_verified(mbufs[at]))
+			mbufs[at]->ol_flags |= flag;
+}

@@ -33,4 +33,7 @@ int sluice_first_port_of(const char *address);
 /* Moves each chained frame into its first buffer, if it fits there. */
 void sluice_mbuf_join_bulk(struct rte_mbuf **mbufs, unsigned int count);
 
+/* Sets `flag` in each frame whose outermost UDP checksum the NIC has found correct. */
+void sluice_mbuf_mark_verified(struct rte_mbuf **mbufs, unsigned int count, uint64_t flag);
+
 #endif

@@ -73,6 +73,11 @@ impl Frame for MbufFrame {
     }
 
     #[inline]
+    fn is_checksum_verified(&self) -> bool {
+        self.0.is_checksum_verified()
+    }
+
+    #[inline]
     fn prepend(&mut self, octets: usize) -> bool {
         self.0.prepend(narrow(octets))
     }

@@ -253,6 +253,10 @@ impl Lease {
         self.core.id()
     }
 
+    pub(crate) fn verifies_checksums(&self) -> bool {
+        self.core.nic().is_some_and(|nic| nic.settings.rx_checksum)
+    }
+
     pub(crate) fn chains_frames(&self) -> bool {
         self.core.nic().is_some_and(|nic| nic.driver.chains_frames())
     }

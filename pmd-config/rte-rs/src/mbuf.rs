@@ -97,6 +97,12 @@ impl Mbuf {
         self.frame_len() > self.head().buf_len.saturating_sub(HEADROOM) as u32
     }
 
+    /// Whether a NIC with `rx_checksum` has found the outermost UDP checksum correct.
+    #[inline]
+    pub const fn is_checksum_verified(&self) -> bool {
+        self.head().ol_flags & dpdk_sys::SLUICE_CHECKSUM_VERIFIED != 0
+    }
+
     /// Free octets before the frame.
     #[inline]
     pub const fn headroom(&self) -> u16 {

@@ -47,6 +47,7 @@ struct RawQueue {
     lease: Arc<Lease>,
     /// The driver chains frames that fit into one buffer.
     joins_frames: bool,
+    verifies_checksums: bool,
     /// A second transmit queue, for control frames.
     express: Option<Box<TxQueue>>,
 }
@@ -62,7 +63,8 @@ impl RawQueue {
         // SAFETY: the table has an entry for every device number that DPDK gives out.
         let fast_path = unsafe { table.add(usize::from(lease.device().0)) };
         let joins_frames = lease.chains_frames();
-        Self { fast_path, index, lease: Arc::clone(lease), joins_frames, express: None }
+        let (verifies_checksums, lease) = (lease.verifies_checksums(), Arc::clone(lease));
+        Self { fast_path, index, lease, joins_frames, verifies_checksums, express: None }
     }
 
     /// Fills `places` from the front with buffers that are the caller's then, and says how many.
@@ -87,6 +89,11 @@ impl RawQueue {
         if count > 0 && self.joins_frames {
             // SAFETY: the driver has filled `count` places with buffers that are ours alone.
             unsafe { dpdk_sys::sluice_mbuf_join_bulk(places, count.into()) };
+        }
+        if count > 0 && self.verifies_checksums {
+            let flag = dpdk_sys::SLUICE_CHECKSUM_VERIFIED;
+            // SAFETY: as above.
+            unsafe { dpdk_sys::sluice_mbuf_mark_verified(places, count.into(), flag) };
         }
         usize::from(count)
     }

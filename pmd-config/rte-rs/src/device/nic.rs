@@ -94,7 +94,7 @@ impl Nic {
         Layout::of_nic(workers, capacity, self.driver, &self.settings)
     }
 
-    /// Writes speed and events into a configuration. `flags` are the device's.
+    /// Writes speed, offloads and events into a configuration. `flags` are the device's.
     pub(crate) fn configure(
         &self,
         core: &Core,
@@ -107,6 +107,13 @@ impl Nic {
             conf.intr_conf.set_lsc(0);
         }
         conf.intr_conf.set_rmv(u32::from(flags & SLUICE_DEV_INTR_RMV != 0));
+        if self.settings.rx_checksum {
+            let offloads = info.rx_offload_capa & dpdk_sys::SLUICE_RX_UDP_CHECKSUMS;
+            if offloads == 0 || self.driver.leaves_checksums() {
+                setting(core, "rx_checksum", -libc::ENOTSUP, log::mark())?;
+            }
+            conf.rxmode.offloads |= offloads;
+        }
         if let Some(speed) = self.settings.speed {
             const FULL_DUPLEX: i32 = 1;
             // SAFETY: a function of two integers.

@@ -43,6 +43,8 @@ enum Quirk {
     KeepsLinkUp,
     /// Each look at a fibre link that is down starts the link's set-up anew.
     RestartsLinkWhenAsked,
+    /// With checksum offload its hypervisor may deliver frames whose checksums nobody has computed.
+    LeavesChecksums,
 }
 
 /// The traits of a driver.
@@ -61,8 +63,8 @@ impl Driver {
     pub(crate) fn named(name: &str) -> Self {
         use Matching::{Anything, TypeAndUdp, TypeAndUdp4};
         use Quirk::{
-            ChainsFrames, KeepsLinkUp, NeverPromiscuous, NoRoomForTags, RestartsLinkWhenAsked,
-            SetsMtuApart,
+            ChainsFrames, KeepsLinkUp, LeavesChecksums, NeverPromiscuous, NoRoomForTags,
+            RestartsLinkWhenAsked, SetsMtuApart,
         };
         let plain = Self {
             link_detection: LinkDetection::Interrupt,
@@ -72,8 +74,10 @@ impl Driver {
         };
         let polled = Self { link_detection: LinkDetection::Poll, ..plain };
         match name {
-            "net_virtio" => polled,
-            "net_vmxnet3" => Self { queue_counts: QueueCounts::PowerOfTwo, ..polled },
+            "net_virtio" => Self { quirks: &[LeavesChecksums], ..polled },
+            "net_vmxnet3" => {
+                Self { queue_counts: QueueCounts::PowerOfTwo, quirks: &[LeavesChecksums], ..polled }
+            }
             "net_e1000_em" => {
                 Self { queue_counts: QueueCounts::One, quirks: &[ChainsFrames], ..polled }
             }
@@ -105,6 +109,10 @@ impl Driver {
 
     pub(crate) fn can_be_promiscuous(self) -> bool {
         !self.has(Quirk::NeverPromiscuous)
+    }
+
+    pub(crate) fn leaves_checksums(self) -> bool {
+        self.has(Quirk::LeavesChecksums)
     }
 
     pub(crate) fn keeps_link_up(self) -> bool {

@@ -19,6 +19,8 @@ pub struct NicSettings {
     pub link_detection: Option<LinkDetection>,
     /// Whether control frames get queues of their own, where the NIC has them.
     pub control_queue: bool,
+    /// Whether the NIC verifies the UDP checksums of tunnels in the workers' place.
+    pub rx_checksum: bool,
     /// Arguments for the driver, such as `mprq_en=1,rxqs_min_mprq=1`; may be empty.
     pub driver_args: String,
 }
@@ -34,6 +36,7 @@ impl Default for NicSettings {
             flow_control: None,
             link_detection: None,
             control_queue: true,
+            rx_checksum: false,
             driver_args: String::new(),
         }
     }

@@ -3,15 +3,18 @@
 use crate::device::open::Core;
 use crate::nic::{ControlTraffic, Driver, Fec, FlowControl, NicSettings};
 use crate::{
-    Device, DeviceConfig, DeviceError, DeviceSpec, Eal, EalOptions, LinkState, Mempool,
-    PoolOptions, event,
+    Device, DeviceConfig, DeviceError, DeviceSpec, Eal, EalOptions, LinkState, MacSource, Mbuf,
+    Mempool, PoolOptions, event,
 };
+use arrayvec::ArrayVec;
+use etherparse::PacketBuilder;
+use nix::sched::{CloneFlags, unshare};
 
 fn start_eal() -> (Eal, Mempool) {
-    let eal = Eal::start(&EalOptions::ordinary(32)).unwrap();
+    let eal = Eal::start(&EalOptions::ordinary(64)).unwrap();
     let options = PoolOptions {
         name: "p".to_owned(),
-        mbufs: 255,
+        mbufs: 2047,
         data_room: 2048,
         cache: 0,
         numa_node: None,
@@ -44,6 +47,7 @@ fn a_setting_that_the_driver_lacks_is_refused_by_its_key() {
         (NicSettings { speed: Some(25_000), ..plain() }, "speed"),
         (NicSettings { fec: Some(Fec::Rs), ..plain() }, "fec"),
         (NicSettings { flow_control: Some(FlowControl::Off), ..plain() }, "flow_control"),
+        (NicSettings { rx_checksum: true, ..plain() }, "rx_checksum"),
     ] {
         let mut device = Device::plug(&eal, &spec(settings)).unwrap();
         let error = device.start(&DeviceConfig::bridge(1500), &pool).unwrap_err();
@@ -84,4 +88,43 @@ fn a_nic_that_the_kernel_asks_back_is_removed_until_it_is_plugged_again() {
         event::ask_back(&device.info().name);
         assert_eq!(device.link(), LinkState::Removed);
     }
+}
+
+/// DPDK's tap driver has the offload, in software.
+fn tap_as_nic(rx_checksum: bool) -> DeviceSpec {
+    let settings = NicSettings { rx_checksum, ..NicSettings::default() };
+    DeviceSpec::tap("nic", "tap0", MacSource::Random).unwrap().treated_as_nic(settings)
+}
+
+#[test]
+fn only_a_correct_udp_checksum_is_verified_and_only_on_request() {
+    unshare(CloneFlags::CLONE_NEWNET).expect("tests of kernel devices run as root");
+    std::fs::write("/proc/sys/net/ipv6/conf/default/disable_ipv6", "1").unwrap();
+    let (eal, pool) = start_eal();
+    let packet = || PacketBuilder::ethernet2([2; 6], [4; 6]).ipv6([1; 16], [2; 16], 64);
+    let (mut udp, mut tcp) = (Vec::new(), Vec::new());
+    packet().udp(1, 4789).write(&mut udp, &[7; 100]).unwrap();
+    packet().tcp(1, 4789, 0, 1).write(&mut tcp, &[7; 100]).unwrap();
+    let mut damaged = udp.clone();
+    damaged[100] ^= 1;
+    for is_on in [true, false] {
+        let start = |spec| {
+            let mut device = Device::plug(&eal, &spec).unwrap();
+            (device.start(&DeviceConfig::bridge(1500), &pool).unwrap(), device)
+        };
+        let (mut nic, mut wire) =
+            (start(tap_as_nic(is_on)), start(DeviceSpec::af_packet("tap0").unwrap()));
+        let mut frames = ArrayVec::from([&udp, &damaged, &tcp].map(|it| pool.frame(it).unwrap()));
+        assert_eq!(wire.0.transmit[0].transmit(&mut frames), 3);
+        let deadline = crate::ticks() + 30 * crate::ticks_per_second(&eal);
+        while !frames.is_full() && crate::ticks() < deadline {
+            nic.0.receive[0].receive(&mut frames);
+        }
+        let verified: Vec<_> = frames.iter().map(Mbuf::is_checksum_verified).collect();
+        assert_eq!(verified, [is_on, false, false]);
+    }
+    let mut core = Core::plug(&eal, &tap_as_nic(true)).unwrap();
+    core.pretend_driver(Driver::named("net_virtio"));
+    let error = core.start(&DeviceConfig::bridge(1500), &pool).unwrap_err();
+    assert!(matches!(error, DeviceError::Setting { key: "rx_checksum", .. }), "{error}");
 }
