@@ -1,6 +1,6 @@
 //! The headers of a super-frame, and how they differ from segment to segment.
 
-use super::{Malformed, TCP_CHECKSUM, UDP_CHECKSUM, for_udp, get, put};
+use super::{Malformed, TCP_CHECKSUM, UDP_CHECKSUM, checksum_of, for_udp, get, put};
 use wire::checksum::{self, Sum};
 
 const IP_IN_IP: u8 = 4;
@@ -234,7 +234,7 @@ impl Ip {
                 .octets(&get::<16>(segment, destination_at)?),
         };
         let pseudo = addresses.word(u16::from(self.protocol)).word(len_from(segment, self.end)?);
-        Ok(pseudo.octets(segment.get(self.end..).ok_or(Malformed)?).checksum())
+        Ok(checksum_of(pseudo, segment.get(self.end..).ok_or(Malformed)?))
     }
 }
 

@@ -11,7 +11,7 @@ mod tests;
 
 pub(crate) use headers::has_cwr;
 use headers::{Headers, Place, Transport};
-use wire::checksum;
+use wire::checksum::Sum;
 
 /// Bytes of a `virtio_net_hdr`.
 pub const VIRTIO_HEADER_LEN: usize = 10;
@@ -51,8 +51,8 @@ pub fn complete_checksum(frame: &mut [u8], partial: PartialChecksum) -> Result<(
             put(covered, SCTP_CHECKSUM, [0; 4])?;
             put(covered, SCTP_CHECKSUM, crc32c::crc32c(covered).to_le_bytes())
         }
-        UDP_CHECKSUM => put(covered, UDP_CHECKSUM, for_udp(checksum::internet(covered))),
-        offset => put(covered, offset, checksum::internet(covered).to_be_bytes()),
+        UDP_CHECKSUM => put(covered, UDP_CHECKSUM, for_udp(checksum_of(Sum::default(), covered))),
+        offset => put(covered, offset, checksum_of(Sum::default(), covered).to_be_bytes()),
     }
 }
 
@@ -124,6 +124,14 @@ impl Segments {
         let offset = number.saturating_mul(self.payload_len);
         headers.rewrite(segment, Place { number, offset, is_last: number + 1 == self.count })
     }
+}
+
+/// The checksum of `before` and a payload. Words are added as they lie in memory, which becomes vector
+/// code on any processor and gives the same sum (RFC 1071, section 2).
+fn checksum_of(before: Sum, payload: &[u8]) -> u16 {
+    let (words, rest) = payload.as_chunks();
+    let sum: u64 = words.iter().map(|word| u64::from(u32::from_ne_bytes(*word))).sum();
+    before.octets(&sum.to_ne_bytes()).octets(rest).checksum()
 }
 
 /// In UDP, 0 means that there is no checksum (RFC 768).
