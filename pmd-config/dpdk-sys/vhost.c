@@ -93,26 +93,50 @@ leave_undone(struct rte_mbuf *frame)
 	return true;
 }
 
+/* Without those in the caches of threads, which rte_mempool_avail_count would walk. */
+static unsigned int
+free_buffers(const struct rte_mempool *pool)
+{
+	return rte_mempool_get_ops(pool->ops_index)->get_count(pool);
+}
+
 uint16_t
-sluice_vhost_receive_offloaded(int vid, uint16_t ring, struct rte_mempool *pool,
+sluice_vhost_receive_offloaded(int vid, uint16_t ring, struct sluice_vhost_buffers *buffers,
 			       struct rte_mbuf **mbufs, uint16_t count)
 {
 	/* The library loses a frame when buffers run out in the middle of it. In the ring it can wait. */
-	unsigned int available = rte_mempool_get_ops(pool->ops_index)->get_count(pool);
+	unsigned int available = free_buffers(buffers->ordinary);
 	if (available < RESERVED_BUFFERS + 2 * SUPER_FRAME_BUFFERS)
 		return 0;
+	count = RTE_MIN(count, LIBRARY_BURST);
 	count = RTE_MIN(count, (available - RESERVED_BUFFERS) / SUPER_FRAME_BUFFERS);
+	/* The very longest frames take two. */
+	bool are_large = buffers->large != NULL && free_buffers(buffers->large) >= 2 * LIBRARY_BURST;
 
+	struct rte_mempool *pool = are_large ? buffers->large : buffers->ordinary;
 	count = rte_vhost_dequeue_burst(vid, ring, pool, mbufs, count);
+	uint16_t kept = 0;
 	for (uint16_t at = 0; at < count; at++) {
 		struct rte_mbuf *frame = mbufs[at];
+		if ((frame->ol_flags & RTE_MBUF_F_RX_LRO) && leave_undone(frame)) {
+			mbufs[kept++] = frame;
+			continue;
+		}
+		if (are_large) {
+			frame = rte_pktmbuf_copy(frame, buffers->ordinary, 0, UINT32_MAX);
+			rte_pktmbuf_free(mbufs[at]);
+			if (frame == NULL)
+				continue;
+		}
 		if ((frame->ol_flags & RTE_MBUF_F_RX_L4_CKSUM_MASK) == RTE_MBUF_F_RX_L4_CKSUM_NONE &&
 		    !leave_undone(frame)) {
 			finish_checksum(frame);
 			frame->ol_flags = 0;
 		}
+		mbufs[kept++] = frame;
 	}
-	return count;
+	buffers->lost += count - kept;
+	return kept;
 }
 
 /*

@@ -26,11 +26,20 @@ static const uint64_t SLUICE_TX_UDP = RTE_MBUF_F_TX_UDP_CKSUM;
 static const uint64_t SLUICE_TX_TCP_SEG = RTE_MBUF_F_TX_TCP_SEG;
 static const uint64_t SLUICE_TX_IPV4 = RTE_MBUF_F_TX_IPV4;
 
+/* The buffers of a VM with offloads. */
+struct sluice_vhost_buffers {
+	struct rte_mempool *ordinary;
+	/* For super-frames alone. NULL unless some are expected, since other frames are copied out. */
+	struct rte_mempool *large;
+	/* Counts the frames for which that has failed. */
+	uint64_t lost;
+};
+
 /*
  * As sluice_vhost_receive, but TCP segmentation and the checksums of long frames stay undone. Such a
  * frame has DPDK's transmit flags and header lengths.
  */
-uint16_t sluice_vhost_receive_offloaded(int vid, uint16_t ring, struct rte_mempool *pool,
+uint16_t sluice_vhost_receive_offloaded(int vid, uint16_t ring, struct sluice_vhost_buffers *buffers,
 					struct rte_mbuf **mbufs, uint16_t count);
 
 /* rte_vhost_enqueue_burst for such frames among others. Their tags may have changed. */

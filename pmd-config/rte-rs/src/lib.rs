@@ -69,8 +69,8 @@ pub use resident::lock_code;
 pub use shared::SharedMemory;
 pub use stats::{ExtendedStatistic, Statistics};
 pub use vhost::{
-    AcceptedOffloads, Offload, OffloadError, SocketAccess, SocketIds, VHOST_SLOTS, VhostError,
-    VhostSpec,
+    AcceptedOffloads, Offload, OffloadError, SUPER_FRAME_MEMORY, SocketAccess, SocketIds,
+    VHOST_SLOTS, VhostError, VhostSpec,
 };
 
 /// The table above, checked.

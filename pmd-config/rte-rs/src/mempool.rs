@@ -62,6 +62,7 @@ pub enum PoolError {
 pub struct Mempool {
     raw: NonNull<rte_mempool>,
     data_room: u16,
+    numa_node: Option<u16>,
     mbufs: u32,
 }
 
@@ -89,6 +90,11 @@ pub const fn data_room_for_mtu(mtu: u16) -> u16 {
 impl Mempool {
     /// Makes a pool.
     pub fn new(_eal: &Eal, options: &PoolOptions) -> Result<Self, PoolError> {
+        Self::create(options)
+    }
+
+    /// For a caller that has another pool, and so knows that the EAL runs.
+    pub(crate) fn create(options: &PoolOptions) -> Result<Self, PoolError> {
         let name = CString::new(options.name.as_str())
             .ok()
             .filter(|name| (1..26).contains(&name.as_bytes().len()))
@@ -116,7 +122,12 @@ impl Mempool {
                 diagnosis,
             }
         })?;
-        Ok(Self { raw, data_room: options.data_room, mbufs: options.mbufs })
+        Ok(Self {
+            raw,
+            data_room: options.data_room,
+            numa_node: options.numa_node,
+            mbufs: options.mbufs,
+        })
     }
 
     /// Octets of frame that a buffer holds.
@@ -134,6 +145,10 @@ impl Mempool {
     pub fn available(&self) -> u32 {
         // SAFETY: the pool is never freed.
         unsafe { dpdk_sys::rte_mempool_avail_count(self.raw.as_ptr()) }
+    }
+
+    pub(crate) const fn numa_node(&self) -> Option<u16> {
+        self.numa_node
     }
 
     pub(crate) const fn as_raw(&self) -> *mut rte_mempool {

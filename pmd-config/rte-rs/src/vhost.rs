@@ -8,6 +8,7 @@
 //!   control thread ------ VhostDevice --> Socket              ^------reads-- link, counters
 //! ```
 
+mod large_buffers;
 mod library;
 mod offloaded;
 mod port;
@@ -28,6 +29,7 @@ use port::Port;
 use std::path::PathBuf;
 use std::sync::Arc;
 
+pub use large_buffers::SUPER_FRAME_MEMORY;
 pub use offloaded::{AcceptedOffloads, Offload, OffloadError};
 pub(crate) use queue::{Receiver, Sender};
 pub use socket_file::{SocketAccess, SocketIds};

@@ -21,7 +21,7 @@ pub struct PlannedPool {
     pub cache: u32,
     /// Room for a frame in each, in octets, headroom not counted.
     pub data_room: u16,
-    /// What the pool takes without its spare buffers, in octets, everything counted.
+    /// What the pool takes without its spare buffers, in octets, with any buffers for super-frames beside it.
     pub octets: Octets,
 }
 
@@ -158,13 +158,17 @@ pub(super) fn pools(
         .map(|(numa, of_rings)| {
             let others = if nodes > 1 { tx_elsewhere } else { 0 };
             let buffers = (of_rings + others + transit).next_multiple_of(64);
+            let mut here = interfaces.iter().filter(|interface| interface.numa == numa);
+            let has_tso =
+                here.any(|it| matches!(it.device, PlannedDevice::VhostUser { tso: true, .. }));
+            let super_frames = if has_tso { rte_rs::SUPER_FRAME_MEMORY } else { 0 };
             PlannedPool {
                 numa,
                 buffers: u32::try_from(buffers).unwrap_or(u32::MAX),
                 spare: 0,
                 cache: CACHE,
                 data_room: u16::try_from(room).unwrap_or(u16::MAX),
-                octets: Octets(pages.pool(buffers, room)),
+                octets: Octets(pages.pool(buffers, room) + super_frames),
             }
         })
         .collect()
@@ -266,7 +270,8 @@ fn add_spare(
     let left = pools.iter().map(left).min().unwrap_or_default();
     let cost = |spare: u64| {
         let more = |pool: &PlannedPool| {
-            pages.pool(u64::from(pool.buffers) + spare, pool.data_room.into()) - pool.octets.0
+            let (buffers, room) = (u64::from(pool.buffers), pool.data_room.into());
+            pages.pool(buffers + spare, room) - pages.pool(buffers, room)
         };
         let all: u64 = pools.iter().map(more).sum();
         all + all / 16

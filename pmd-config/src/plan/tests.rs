@@ -181,6 +181,16 @@ fn spare_buffers_take_only_hugepages_that_are_left() {
 }
 
 #[test]
+fn vms_with_tso_share_the_memory_for_super_frames() {
+    let [without, with] = [false, true].map(|tso| {
+        let vm = |n| format!("interfaces.v{n} = {{kind='vhost-user', role='client', socket='/run/{n}', tso={tso}}}\n");
+        planned(&FakeHost::bare(), &(vm(1) + &vm(2))).memory
+    });
+    assert_eq!(with.need.0 - without.need.0, rte_rs::SUPER_FRAME_MEMORY);
+    assert_eq!(with.spare, without.spare);
+}
+
+#[test]
 fn the_hugepages_that_release_0_1_0_asked_for_still_suffice_and_more_bring_control_queues() {
     let nic = |n: u32| format!("[interfaces.n{n}]\nkind = \"pci\"\naddress = \"3b:00.{n}\"\n");
     let vm = "[interfaces.vm]\nkind = \"vhost-user\"\nrole = \"client\"\nsocket = \"/run/vm\"\n";

@@ -46,6 +46,7 @@ pub(super) struct Side {
     is_in_burst: AtomicBool,
     frames: AtomicU64,
     octets: AtomicU64,
+    no_buffer: AtomicU64,
 }
 
 /// Rings are enabled one at a time, so the halves need not change together.
@@ -67,6 +68,11 @@ impl SharedPairs {
 }
 
 impl Side {
+    #[cold]
+    pub(super) fn count_lost(&self, frames: u64) {
+        self.no_buffer.fetch_add(frames, Ordering::Relaxed);
+    }
+
     #[inline]
     pub(super) fn count(&self, frames: &[Mbuf]) {
         let add = |counter: &AtomicU64, amount: u64| {
@@ -163,13 +169,14 @@ impl Port {
         (vid != NO_VM).then(|| question(vid))
     }
 
-    /// A frame that finds no buffer or no room stays where it is, so the device loses none.
+    /// A frame that finds no buffer or no room stays where it is, unless it is in a large buffer.
     pub(super) fn statistics(&self) -> Statistics {
         Statistics {
             received_frames: self.receiving.frames.load(Ordering::Relaxed),
             received_octets: self.receiving.octets.load(Ordering::Relaxed),
             sent_frames: self.sending.frames.load(Ordering::Relaxed),
             sent_octets: self.sending.octets.load(Ordering::Relaxed),
+            no_buffer: self.receiving.no_buffer.load(Ordering::Relaxed),
             ..Statistics::default()
         }
     }

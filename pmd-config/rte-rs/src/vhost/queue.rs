@@ -1,15 +1,17 @@
 //! Bursts from and to all rings of a VM.
 
-use super::VhostSpec;
 use super::library::Socket;
 use super::offloaded::{AcceptedOffloads, features_for};
 use super::port::Port;
 use super::rings::{self, Rings};
+use super::{VhostSpec, large_buffers};
 use crate::mbuf::Mbuf;
 use crate::mempool::Mempool;
 use crate::queue::BURST;
 use arrayvec::ArrayVec;
-use dpdk_sys::rte_mbuf;
+use dpdk_sys::{
+    rte_mbuf, sluice_vhost_buffers, sluice_vhost_receive, sluice_vhost_receive_offloaded,
+};
 use std::ffi::c_int;
 use std::mem::MaybeUninit;
 use std::sync::Arc;
@@ -24,6 +26,9 @@ const LIBRARY_BURST: usize = 32;
 /// cache when they are copied out.
 const CACHED_LEN: usize = 256 << 10;
 
+/// For how many bursts after a super-frame more of them are expected.
+const EXPECTED_BURSTS: u8 = 8;
+
 /// The only two queues of a socket that has just been opened.
 pub(super) fn pair(
     socket: &Arc<Socket>,
@@ -36,7 +41,14 @@ pub(super) fn pair(
         has_offloads: spec.tso,
         _socket: Arc::clone(socket),
     };
-    let receiver = Receiver { share: share(), pool: pool.clone(), first: 0, per_ring: FEWEST };
+    let receiver = Receiver {
+        share: share(),
+        pool: pool.clone(),
+        large: spec.tso.then(|| large_buffers::beside(pool)).flatten(),
+        large_bursts: 0,
+        first: 0,
+        per_ring: FEWEST,
+    };
     (receiver, Sender { share: share(), frame_octets_max })
 }
 
@@ -53,6 +65,9 @@ struct Share {
 pub(crate) struct Receiver {
     share: Share,
     pool: Mempool,
+    large: Option<Mempool>,
+    /// How many more bursts are received into large buffers.
+    large_bursts: u8,
     /// Where the next round over the rings starts, so that a full ring does not starve the others.
     first: u16,
     /// How many frames to ask a ring for. Few after an empty round: for a packed ring the library
@@ -70,12 +85,10 @@ impl Receiver {
     pub(crate) fn receive(&mut self, places: &mut [MaybeUninit<*mut rte_mbuf>]) -> usize {
         let port = &*self.share.port;
         let most = std::mem::replace(&mut self.per_ring, FEWEST);
-        let dequeue = if self.share.has_offloads {
-            dpdk_sys::sluice_vhost_receive_offloaded
-        } else {
-            dpdk_sys::sluice_vhost_receive
-        };
         let (pool, first) = (self.pool.as_raw(), &mut self.first);
+        let large = self.large.as_ref().filter(|_| self.large_bursts > 0);
+        let large = large.map_or(std::ptr::null_mut(), Mempool::as_raw);
+        let mut buffers = sluice_vhost_buffers { ordinary: pool, large, lost: 0 };
         let count = port.burst(&port.receiving, |vid| {
             if port.take_new_rings() {
                 decline_kicks(vid, port.rings());
@@ -92,27 +105,44 @@ impl Receiver {
                 #[expect(clippy::cast_possible_truncation, reason = "at most BURST")]
                 let room = free.len().min(most) as u16;
                 let (ring, free) = (rings::from_vm(pair), free.as_mut_ptr().cast());
-                // SAFETY: the device lives during a burst, only this queue reads its rings (`&mut
-                // self`), the pool is never freed, and `free` has `room` places.
-                let got = unsafe { dequeue(vid, ring, pool, free, room) };
+                let got = if self.share.has_offloads {
+                    // SAFETY: the device lives during a burst, only this queue reads its rings (`&mut
+                    // self`), pools are never freed, and `free` has `room` places.
+                    unsafe {
+                        sluice_vhost_receive_offloaded(vid, ring, &raw mut buffers, free, room)
+                    }
+                } else {
+                    // SAFETY: as above.
+                    unsafe { sluice_vhost_receive(vid, ring, pool, free, room) }
+                };
                 count += usize::from(got.min(room));
             }
             count
         });
+        if buffers.lost > 0 {
+            port.receiving.count_lost(buffers.lost);
+        }
         if count > 0 {
             // SAFETY: so many places hold a pointer to a buffer that is ours, which an `Mbuf` is.
             let frames = unsafe { std::slice::from_raw_parts(places.as_ptr().cast(), count) };
             port.receiving.count(frames);
-            self.per_ring = if self.share.has_offloads { cached_count(frames) } else { BURST };
+            self.per_ring = BURST;
+            if self.share.has_offloads {
+                self.expect_more_like(frames);
+            }
         }
         count
     }
-}
 
-/// How many frames like these make [`CACHED_LEN`].
-fn cached_count(frames: &[Mbuf]) -> usize {
-    let longest = frames.iter().map(Mbuf::frame_len).fold(1, u32::max);
-    (CACHED_LEN / longest as usize).clamp(FEWEST, BURST)
+    fn expect_more_like(&mut self, frames: &[Mbuf]) {
+        let longest = frames.iter().map(Mbuf::frame_len).fold(0, u32::max);
+        if longest > self.pool.data_room().into() {
+            self.per_ring = (CACHED_LEN / longest as usize).clamp(FEWEST, BURST);
+            self.large_bursts = EXPECTED_BURSTS;
+        } else {
+            self.large_bursts = self.large_bursts.saturating_sub(1);
+        }
+    }
 }
 
 /// Tells the VM that its rings are polled, which saves it an exit to the host for every frame.
