@@ -83,8 +83,8 @@ const INBOUND: usize = 1024;
 /// what waits in it holds buffers.
 const RINGS_PER_VM: usize = 8;
 
-/// Super-frames that hold as many buffers as a full hand-over ring does.
-const HAND_OVER_WHOLE: usize = HAND_OVER / 32;
+/// Chained super-frames that hold as many buffers as a full hand-over ring does.
+const HAND_OVER_CHAINS: usize = HAND_OVER / 32;
 
 impl DpdkIo {
     pub(crate) fn new(links: Links, pool: Mempool) -> Self {
@@ -239,10 +239,12 @@ impl DpdkIo {
     pub(crate) fn takes(&self, interface: InterfaceId, offload: &Offload) -> bool {
         let Some(Some(accepted)) = self.offloads.get(interface.index()) else { return false };
         let waiting = match self.transmit.get(interface.index()) {
-            Some(Some(Transmit::HandOver(ring))) => HAND_OVER.saturating_sub(ring.slots()),
+            Some(Some(Transmit::HandOver(ring))) if offload.is_chained() => {
+                HAND_OVER.saturating_sub(ring.slots())
+            }
             _ => 0,
         };
-        waiting < HAND_OVER_WHOLE && accepted.cover(offload)
+        waiting < HAND_OVER_CHAINS && accepted.cover(offload)
     }
 
     pub(crate) const fn pool(&self) -> &Mempool {

@@ -61,6 +61,7 @@ pub struct Offload {
     features: Option<u64>,
     work: Work,
     wire_len: usize,
+    is_chained: bool,
 }
 
 #[derive(Clone, Copy, Debug)]
@@ -87,7 +88,7 @@ impl Offload {
             let is_udp = flags & SLUICE_TX_CHECKSUM == SLUICE_TX_UDP;
             let offset = if is_udp { offload::UDP_CHECKSUM } else { offload::TCP_CHECKSUM };
             let work = Work::Checksum(PartialChecksum { start, offset });
-            return Ok(Self { features, work, wire_len: len });
+            return Ok(Self { features, work, wire_len: len, is_chained: false });
         }
         let segments = Segments::of_tcp(frame.bytes(), len, start, mss)?;
         let wire_len = len.min(segments.head_len() + mss);
@@ -99,12 +100,22 @@ impl Offload {
         }
         // The library cannot tell a VM that CWR belongs to the first segment alone.
         let features = features.filter(|_| !offload::has_cwr(frame.bytes(), start));
-        Ok(Self { features, work: Work::Segmentation(segments), wire_len })
+        Ok(Self {
+            features,
+            work: Work::Segmentation(segments),
+            wire_len,
+            is_chained: frame.segments() > 1,
+        })
     }
 
     /// Bytes of the longest frame that a wire would carry for it. The first buffer has so many.
     pub const fn wire_len(&self) -> usize {
         self.wire_len
+    }
+
+    /// Whether the frame holds more than one buffer.
+    pub const fn is_chained(&self) -> bool {
+        self.is_chained
     }
 
     /// Does the work, and gives `emit` the frames of the wire in order. If that fails, `frame`
