@@ -282,3 +282,28 @@ fn a_memif_is_closed_under_its_peer_and_can_be_added_again() {
     wait_no_interface_condition(&client);
     gateway.stop();
 }
+
+#[test]
+fn an_af_xdp_trunk_forwards_again_after_a_kill_and_on_a_new_interface() {
+    enter_new_namespaces();
+    let (trunk, guest) = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
+    let (mut gateway, client) = start("", &INTERFACES.replacen("af_packet", "af_xdp", 1), SITE);
+    client.wait_forwarding(2);
+    assert_carries(&trunk, &guest, 1);
+
+    gateway.signal(Signal::SIGKILL);
+    gateway.wait();
+    let has_carrier = || fs::read_to_string("/sys/class/net/p1/carrier").unwrap().trim() == "1";
+    wait_for("the carrier to go", || (!has_carrier()).then_some(()));
+    let client = gateway.start();
+    client.wait_forwarding(2);
+    assert_carries(&trunk, &guest, 2);
+
+    ip("link del eth1");
+    wait_condition(&client, "INTERFACE_GONE", "interfaces/eth1");
+    let trunk = Wire::cable("eth1", "p1");
+    wait_no_interface_condition(&client);
+    client.wait_forwarding(2);
+    assert_carries(&trunk, &guest, 3);
+    gateway.stop();
+}
