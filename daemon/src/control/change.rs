@@ -64,7 +64,12 @@ impl Control {
         } else {
             let entering = entering(&running.topology, site, &self.view.host);
             if !entering.is_empty() {
-                self.protection.enter(self.shared.now(), entering);
+                // At the start and after a change of cluster, only the publisher's number means anything.
+                let before = match self.protection.held_at() {
+                    Some(_) => running.revision,
+                    None => self.publisher.newest_revision(),
+                };
+                self.protection.enter(self.shared.now(), entering, before);
                 self.view.shut = self.protection.blocked();
             }
             let job = Job { site, view: &self.view, epoch: self.publisher.next_epoch() };
@@ -94,7 +99,7 @@ impl Control {
     /// A newer revision has the tables that run already.
     fn renumber(&mut self, running: &SiteView, site: &Arc<Topology>, revision: Revision) {
         // Until its VLANs are open it does not run: the tables that open them are numbered, too.
-        if !self.protection.is_entering() {
+        if self.protection.held_at().is_none() {
             self.publisher.number(running.epoch, revision);
         }
         let topology = Arc::clone(site);
@@ -181,9 +186,7 @@ impl Control {
         let ports =
             ports::local(&topology, &self.view, &compiled.tables, |id| interfaces.lacks_device(id));
         // A revision runs when its VLANs are open, or are known to stay blocked.
-        let runs =
-            if self.protection.is_entering() { self.publisher.newest_revision() } else { revision };
-        self.publisher.number(image.epoch(), runs);
+        self.publisher.number(image.epoch(), self.protection.held_at().unwrap_or(revision));
         let site = Arc::new(SiteView {
             topology,
             revision,

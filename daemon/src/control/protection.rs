@@ -10,7 +10,7 @@ use bridge_model::compile::{Location, Numbering, Shut, Watched};
 use bridge_model::key::ClusterKey;
 use bridge_model::replicated::ClusterId;
 use bridge_model::topology::{Binding, Kind, ObjectRef, Topology, VlanSet};
-use bridge_model::types::{Name, VlanId};
+use bridge_model::types::{Name, Revision, VlanId};
 use fwd::PuntFrame;
 use fwd::counters::Owner;
 use protocols::loop_detect::{LoopDetector, MacLocation};
@@ -61,13 +61,13 @@ impl PortProtection {
     }
 
     /// VLANs that a change leads into bridges stay blocked for a moment.
-    pub(super) fn enter(&mut self, now: Duration, vlans: Vec<(Name, VlanId)>) {
-        self.loops.enter(now, vlans);
+    pub(super) fn enter(&mut self, now: Duration, vlans: Vec<(Name, VlanId)>, before: Revision) {
+        self.loops.enter(now, vlans, before);
     }
 
-    /// Some VLAN is still blocked for that reason.
-    pub(super) fn is_entering(&self) -> bool {
-        self.loops.is_entering()
+    /// See [`LoopDetector::held_at`].
+    pub(super) fn held_at(&self) -> Option<Revision> {
+        self.loops.held_at()
     }
 
     /// Sets the ports and VLANs that may be part of a loop.

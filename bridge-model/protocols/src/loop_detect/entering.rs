@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::topology::{GatewayBridge, Topology, VlanLink};
-use bridge_model::types::{Name, VlanId};
+use bridge_model::types::{Name, Revision, VlanId};
 
 use super::{GAP, Origin};
 
@@ -53,6 +53,8 @@ pub fn entering(before: &Topology, after: &Topology, host: &Name) -> Vec<(Name, 
 struct Pending {
     port: Name,
     vid: VlanId,
+    /// The last revision without the link.
+    before: Revision,
     until: Duration,
     probe_at: Duration,
 }
@@ -62,8 +64,14 @@ struct Pending {
 pub(super) struct Entering(BTreeMap<Origin, Pending>);
 
 impl Entering {
-    pub(super) fn add(&mut self, now: Duration, origin: Origin, (port, vid): (Name, VlanId)) {
-        self.0.insert(origin, Pending { port, vid, until: now + WAIT, probe_at: now });
+    pub(super) fn add(
+        &mut self,
+        now: Duration,
+        origin: Origin,
+        (port, vid): (Name, VlanId),
+        before: Revision,
+    ) {
+        self.0.insert(origin, Pending { port, vid, before, until: now + WAIT, probe_at: now });
     }
 
     pub(super) fn contains(&self, origin: &Origin) -> bool {
@@ -72,6 +80,10 @@ impl Entering {
 
     pub(super) fn iter(&self) -> impl Iterator<Item = (&Name, VlanId)> {
         self.0.values().map(|pending| (&pending.port, pending.vid))
+    }
+
+    pub(super) fn oldest(&self) -> Option<Revision> {
+        self.0.values().map(|pending| pending.before).min()
     }
 
     /// A probe arrived, so the VLAN waits for another one to confirm it.
@@ -97,5 +109,29 @@ impl Entering {
     /// Opens the VLANs on which no probe arrived.
     pub(super) fn expire(&mut self, now: Duration) {
         self.0.retain(|_, pending| now < pending.until);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::super::LoopDetector;
+    use super::*;
+
+    #[test]
+    fn in_a_stream_of_new_links_each_revision_waits_for_its_own_only() {
+        let trunk: Name = "t".parse().unwrap();
+        let mut detector = LoopDetector::new(&"gw-a".parse().unwrap(), 1);
+        for step in 1..10_u16 {
+            let (now, before) = (WAIT / 2 * u32::from(step), u64::from(step));
+            detector.enter(
+                now,
+                vec![(trunk.clone(), VlanId::new(step).unwrap())],
+                Revision(before),
+            );
+            detector.tick(now);
+            assert_eq!(detector.held_at(), Some(Revision(before.max(2) - 1)));
+        }
+        detector.tick(WAIT * 10);
+        assert_eq!(detector.held_at(), None);
     }
 }

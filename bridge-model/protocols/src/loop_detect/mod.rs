@@ -36,7 +36,7 @@ use bridge_model::catalog::reason::DropReason;
 use bridge_model::compile::{Hashed, Watch, Watched};
 use bridge_model::key::ClusterKey;
 use bridge_model::replicated::ClusterId;
-use bridge_model::types::{InterfaceId, Name, VlanId, VlanTag};
+use bridge_model::types::{InterfaceId, Name, Revision, VlanId, VlanTag};
 use wire::ethernet::{ADDRESSES_LEN, Header, TAG_LEN};
 use wire::probe::Envelope;
 
@@ -208,19 +208,19 @@ impl LoopDetector {
     }
 
     /// Blocks VLANs that are about to be linked to bridges (see [`entering()`]) until it is clear
-    /// that no other path leads there. Call it before the new site is compiled.
-    pub fn enter(&mut self, now: Duration, vlans: Vec<(Name, VlanId)>) {
+    /// that no other path leads there. Call it before the new site, which follows the revision `before`, is compiled.
+    pub fn enter(&mut self, now: Duration, vlans: Vec<(Name, VlanId)>, before: Revision) {
         for (port, vid) in vlans {
             let (is_access, host) = (false, self.host);
             let (hashed, vid_there) = (Hashed::of(&port), Some(vid));
             let origin = Origin { is_access, port: hashed, vid: vid_there, inner_vid: None, host };
-            self.entering.add(now, origin, (port, vid));
+            self.entering.add(now, origin, (port, vid), before);
         }
     }
 
-    /// Whether any entering VLAN is still blocked.
-    pub fn is_entering(&self) -> bool {
-        self.entering.iter().next().is_some()
+    /// The newest revision that is wholly in force, while an entering VLAN of a later one is still blocked.
+    pub fn held_at(&self) -> Option<Revision> {
+        self.entering.oldest()
     }
 
     /// The blocked VLANs of trunks and the blocked whole ports, each with its drop reason.

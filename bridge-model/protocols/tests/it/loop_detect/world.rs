@@ -7,7 +7,7 @@ use bridge_model::compile::{HostView, Numbering, Shut, compile};
 use bridge_model::key::ClusterKey;
 use bridge_model::replicated::ClusterId;
 use bridge_model::topology::Topology;
-use bridge_model::types::{InterfaceId, Name, VlanId};
+use bridge_model::types::{InterfaceId, Name, Revision, VlanId};
 use protocols::loop_detect::{LoopDetector, Outgoing, entering};
 
 use crate::support::{name, topology, view};
@@ -69,7 +69,7 @@ impl World {
     pub(crate) fn change(&mut self, site: &str) {
         let before = std::mem::replace(&mut self.site, topology(site));
         for (name, host) in &mut self.hosts {
-            host.detector.enter(self.now, entering(&before, &self.site, name));
+            host.detector.enter(self.now, entering(&before, &self.site, name), Revision::default());
         }
         self.install();
     }
