@@ -44,8 +44,8 @@ pub use image::{Image, ImageError, ImageParts};
 #[cfg(all(target_arch = "x86_64", not(loom), not(miri)))]
 pub use isa::time_stamp;
 pub use learner::{
-    Change, Changes, Evidence, FlushedPlace, Held, History, LEARN_RING, Learner, LearnerOptions,
-    MAX_MOVES, QUIET, Record, Released, Shared, Step, Turn,
+    Backlog, Change, Changes, Evidence, FlushedPlace, Held, History, LEARN_RING, Learner,
+    LearnerOptions, MAX_MOVES, QUIET, Record, Released, Shared, Step, Turn,
 };
 pub use live::Live;
 pub use pause::Pause;

@@ -340,6 +340,11 @@ conditions! {
         meaning: "This host has had more ports at a time, or more trunk names since it started, than it has counters for.",
         effect: "Further ports forward, but they share one set of counters and their `macLimit` is not enforced.",
         remedy: "Drain the host and restart `sluiced`, which frees the counters of deleted ports and trunks. Reuse trunk names to avoid this.";
+    LearningBehind = "LEARNING_BEHIND", Warning,
+        meaning: "New MACs wait for more than half a second, because the thread `sluice-learn` gets too little CPU time.",
+        effect: "Frames to those MACs are flooded until they are learned, which lowers the forwarding rate.",
+        remedy: "Move busy programs off the CPUs of the control plane (`top -H`), or raise the CPU quota of `sluiced`.",
+        details: "The thread asks for nice -5, which needs `CAP_SYS_NICE` or the `LimitNICE` of the packaged unit.";
     ControlOverload = "CONTROL_OVERLOAD", Warning,
         meaning: "Control frames or learn events arrived faster than the control plane could process them.",
         effect: "Some MACs were learned late, or some control frames were not processed.",

@@ -9,7 +9,7 @@ use crate::drivers::dpdk_log::DpdkLog;
 use crate::state::Shared;
 use crate::status;
 
-/// How often counters are read for rates.
+/// How often counters are read for rates, and how long a learn event may wait.
 const COUNTERS: Duration = Duration::from_millis(500);
 /// How often a copy of the site that could not be written is tried again.
 const COPY: Duration = Duration::from_secs(5);
@@ -50,7 +50,10 @@ impl Housekeeping {
     pub(super) fn tick(&mut self, now: Duration, site_file: &mut SiteFile) {
         if self.counters.is_due(now, COUNTERS) {
             let reading = self.shared.reading();
-            self.shared.observed.lock().window.push(now, reading);
+            let backlog = self.shared.learning.lock().learner.backlog();
+            let mut observed = self.shared.observed.lock();
+            observed.window.push(now, reading);
+            observed.learning_lag.look(now, backlog);
         }
         if self.copy.is_due(now, COPY) {
             site_file.copy_again();

@@ -26,6 +26,8 @@ pub fn spawn(shared: Arc<Shared>) -> std::io::Result<LearnThread> {
     let stopped = Arc::clone(&stop);
     let thread = std::thread::Builder::new().name("sluice-learn".to_owned());
     let thread = thread.spawn(move || {
+        // Until a MAC is learned, frames to it are flooded.
+        rte_rs::prefer_thread();
         while !stopped.load(Ordering::Relaxed) {
             std::thread::sleep(turn(&shared));
         }
@@ -46,6 +48,11 @@ fn turn(shared: &Shared) -> Duration {
     learning.moved += turn.moved;
     let room = MOVES.saturating_sub(learning.moves.len());
     learning.moves.extend(turn.moves.iter().take(room));
+    let has_changes = learning.learner.has_changes();
+    drop(learning);
+    if has_changes {
+        shared.mac_sync_due.notify_one();
+    }
     pause
 }
 

@@ -12,6 +12,7 @@ pub mod events;
 pub mod fabric;
 pub mod interface;
 pub mod interfaces;
+pub mod learning_lag;
 pub mod lint_cache;
 pub mod lldp;
 pub mod peers;
@@ -39,7 +40,7 @@ use fwd::counters::{CounterSlots, PastCounts, Snapshot};
 use fwd::{Learner, Released};
 use fwd_worker::Tapper;
 use parking_lot::{Mutex, RwLock};
-use tokio::sync::watch;
+use tokio::sync::{Notify, watch};
 
 use self::lint_cache::LintCache;
 use crate::state::clock::Clock;
@@ -125,6 +126,8 @@ pub struct Observed {
     pub samples: Samples,
     /// Counters over the last seconds.
     pub window: Window<Reading>,
+    /// Whether the learner keeps up.
+    pub learning_lag: learning_lag::LearningLag,
     /// Since when conditions have been seen.
     pub since: Since,
     /// The worst findings, for the other members.
@@ -247,6 +250,8 @@ pub struct Shared {
     pub lint: LintCache,
     /// The learner.
     pub learning: Mutex<Learning>,
+    /// Wakes the thread that shares MACs: the site or the MAC table has changed.
+    pub mac_sync_due: Notify,
     /// The workers.
     pub workers: Vec<WorkerView>,
     /// The way to capture on each of them.
@@ -291,6 +296,7 @@ impl Shared {
             events: Events::new(clock),
             lint,
             learning,
+            mac_sync_due: Notify::new(),
             workers,
             tappers: Mutex::default(),
             interfaces: InterfaceTable::default(),
@@ -323,6 +329,7 @@ impl Shared {
     pub fn set_site(&self, site: Arc<SiteView>) {
         // A large one takes a while to free, and readers must not wait for that.
         let old = std::mem::replace(&mut *self.site.write(), site);
+        self.mac_sync_due.notify_one();
         drop(old);
     }
 

@@ -15,7 +15,7 @@ use std::time::Duration;
 
 use bridge_model::catalog::reason::{DropReason, Severity};
 use bridge_model::compile::Note;
-use bridge_model::topology::{Kind, ObjectRef};
+use bridge_model::topology::{ControlPlane, Kind, ObjectRef, TunnelZone};
 use bridge_model::types::Name;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use wire;
@@ -273,14 +273,21 @@ fn notes(site: &SiteView, list: &mut Vec<Condition>) {
         let is_shown = |name: &str| object == name || object.starts_with(&format!("{name}/"));
         let named = said.split_once(": ").filter(|(name, _)| is_shown(name));
         let said = named.map_or(said.as_str(), |(_, rest)| rest).to_owned();
-        let remedy = remedy(note).map(str::to_owned);
+        let remedy = remedy(note, site).map(str::to_owned);
         list.push(Condition { remedy, ..Condition::new(reason, object, said) });
     }
 }
 
 /// What to do about a note whose reason has several causes.
-const fn remedy(note: &Note) -> Option<&'static str> {
+fn remedy(note: &Note, site: &SiteView) -> Option<&'static str> {
+    let mut zones = site.topology.tunnel_zones.values();
+    let is_of_ovn = |zone: &TunnelZone| {
+        zone.control_plane == ControlPlane::Ovsdb && zone.hosts.contains(&site.view.host)
+    };
     match note {
+        Note::NoVni { .. } if zones.any(is_of_ovn) => Some(
+            "Give the bridge a port of type `vtep` in OVN, which then chooses the VNI (`sluice fabric`).",
+        ),
         Note::StaticNotInForce { .. } => Some(
             "Bring its port up (`sluice ports`, `sluice tunnels`), correct `port`, or remove the entry.",
         ),
@@ -398,6 +405,10 @@ fn overload(observed: &Observed, list: &mut Vec<Condition>) {
         let message =
             format!("{lost:.0} learn events or copies of control frames per second were lost");
         list.push(Condition::new(Reason::ControlOverload, HOST, message));
+    }
+    if let Some(waiting) = observed.learning_lag.waiting() {
+        let message = format!("new MACs wait for the learning thread (backlog: {waiting})");
+        list.push(Condition::new(Reason::LearningBehind, HOST, message));
     }
 }
 

@@ -197,6 +197,23 @@ fn a_split_bridge_is_reported_once_on_its_hosts_and_also_on_others() {
 }
 
 #[test]
+fn a_bridge_that_waits_for_a_vni_from_ovn_is_not_told_to_set_one() {
+    let remedy = |control_plane: &str| {
+        let site = format!(
+            "hosts: [{{name: gw-a, vtep: 192.0.2.1}}, {{name: gw-b, vtep: 192.0.2.2}}]\n\
+             tunnelZones: [{{name: dc, kind: vxlan, hosts: [gw-a, gw-b], controlPlane: {control_plane}}}]\n\
+             bridges: [{{name: web}}]\naccessPorts: [{{name: p, bridge: web, host: gw-a, interface: vm1}}, \
+             {{name: q, bridge: web, host: gw-b, interface: vm1}}]"
+        );
+        let mut found = conditions(&host(&site, &["vm1"]), Duration::ZERO).into_iter();
+        found.find(|one| one.reason == Reason::BridgeSplit).unwrap().remedy
+    };
+
+    assert!(remedy("ovsdb").unwrap().contains("in OVN"));
+    assert_eq!(remedy("evpn"), None);
+}
+
+#[test]
 fn a_native_vlan_without_a_link_is_told_to_get_one() {
     let shared = host(&SITE.replace("eth1}", "eth1, native: 10}"), &["eth1"]);
 

@@ -115,6 +115,15 @@ impl Turn {
     }
 }
 
+/// The learn events of all workers.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Backlog {
+    /// Taken since the start.
+    pub taken: u64,
+    /// Still in the rings.
+    pub waiting: u64,
+}
+
 /// The only one who inserts into and removes from the MAC table.
 #[derive(Debug)]
 pub struct Learner {
@@ -122,6 +131,7 @@ pub struct Learner {
     clock: AgeClock,
     live: Arc<Live>,
     rings: Vec<Consumer<LearnEvent>>,
+    events_taken: u64,
     image: Option<Arc<Image>>,
     statics: BTreeMap<(Fid, u64), MemberId>,
     /// The same as they were compiled, and those of them that found no place in the table.
@@ -150,6 +160,7 @@ impl Learner {
             clock,
             live: Arc::new(Live::new(options.layout)),
             rings: Vec::new(),
+            events_taken: 0,
             image: None,
             statics: BTreeMap::new(),
             wanted: StaticMacs::new(),
@@ -171,6 +182,12 @@ impl Learner {
     /// Takes the learn events of one more worker.
     pub fn add_ring(&mut self, ring: Consumer<LearnEvent>) {
         self.rings.push(ring);
+    }
+
+    /// How far the learner has followed the workers.
+    pub fn backlog(&self) -> Backlog {
+        let waiting = self.rings.iter().map(|ring| ring.slots() as u64).sum();
+        Backlog { taken: self.events_taken, waiting }
     }
 
     /// What changes between two images.
@@ -352,6 +369,7 @@ impl Learner {
                     self.event(&image, event, Evidence::Frame, now, turn);
                 }
             }
+            self.events_taken += events.len() as u64;
             events.commit_all();
         }
         turn.waiting = rings.iter().map(Consumer::slots).sum();

@@ -146,11 +146,22 @@ pub fn wake_promptly() -> Scheduling {
     if unsafe { libc::sched_setscheduler(0, policy, &raw const param) } == 0 {
         return Scheduling::RealTime;
     }
-    // SAFETY: takes integers only; 0 names the calling thread.
-    if unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, NICE) } == 0 {
-        return Scheduling::Preferred;
+    if set_nice(NICE) { Scheduling::Preferred } else { Scheduling::Ordinary }
+}
+
+/// Asks for three times an ordinary thread's share of a busy CPU for the calling thread, unless it has more. For a
+/// thread whose work may have no end: the others must still get theirs. (A refusal leaves it as it is.)
+pub fn prefer_thread() {
+    const NICE: i32 = -5;
+    // SAFETY: takes integers only; 0 names the calling thread, for which it cannot fail.
+    if unsafe { libc::getpriority(libc::PRIO_PROCESS, 0) } > NICE {
+        set_nice(NICE);
     }
-    Scheduling::Ordinary
+}
+
+fn set_nice(nice: i32) -> bool {
+    // SAFETY: takes integers only; 0 names the calling thread.
+    unsafe { libc::setpriority(libc::PRIO_PROCESS, 0, nice) == 0 }
 }
 
 extern "C" fn ignore(_signal: i32) {}

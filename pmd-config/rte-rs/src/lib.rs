@@ -53,7 +53,8 @@ pub use eal::{DmaAddresses, Eal, EalError, EalOptions, Memory, Pci};
 pub use errno::Errno;
 pub use kernel::{KernelLink, KernelSettings, LinkState, UnknownInterface};
 pub use lcore::{
-    LcoreError, LcoreThread, Scheduling, interrupt, pin_to_cpu, sleep_precisely, wake_promptly,
+    LcoreError, LcoreThread, Scheduling, interrupt, pin_to_cpu, prefer_thread, sleep_precisely,
+    wake_promptly,
 };
 pub use log::{LogLevel, LogLine};
 pub use mbuf::{HEADROOM, Mbuf, free_bulk};

@@ -1,8 +1,12 @@
 """A MAC that flaps between hosts, and the keys that restrict learning and flooding, in a cluster of three."""
 
+import contextlib
+import os
+import pathlib
 import time
+from collections.abc import Iterator
 
-from ..netns import wait_until
+from ..netns import held_up, wait_until
 from ..report import Report
 from .tags import frame
 from .trio import NAMES, Trio
@@ -20,6 +24,8 @@ def run(report: Report) -> None:
         _two_masters(report, trio, "00:00:5e:00:01:01", survivor=A)
         _two_masters(report, trio, "00:00:5e:00:01:02", survivor=B)
         _flush(report, trio)
+        report.title("A learning thread without a CPU")
+        _starved(report, trio)
         report.title("Learning and flooding, restricted")
         _static_only(report, trio)
         _no_learning(report, trio)
@@ -65,6 +71,33 @@ def _flush(report: Report, trio: Trio) -> None:
     trio.gateways[B].cli("fdb", "flush", "--bridge", "web")
     report.check("a flush ends the pin",
                  was_pinned and wait_until(lambda: not _is_pinned(trio, mac, B), FOLLOWS_WITHIN, 0.1), was_pinned)
+
+
+@contextlib.contextmanager
+def _held_asleep(thread: pathlib.Path) -> Iterator[None]:
+    """Stops a thread between two turns, when it holds no lock."""
+    sleeps = ("230", "219")  # clock_nanosleep, restart_syscall
+    while True:
+        with held_up(int(thread.name)):
+            if (thread / "syscall").read_text().split()[0] in sleeps:
+                yield
+                return
+        time.sleep(0.01)
+
+
+def _starved(report: Report, trio: Trio) -> None:
+    gateway, mac = trio.gateways[A], "52:54:00:00:01:01"
+    threads = pathlib.Path(f"/proc/{gateway.daemon.pid}/task").iterdir()
+    learner = next(thread for thread in threads if (thread / "comm").read_text() == "sluice-learn\n")
+    nice = os.getpriority(os.PRIO_PROCESS, int(learner.name))
+    report.check("it runs ahead of ordinary threads", nice < 0, nice)
+    with _held_asleep(learner):
+        copies = trio.exchange(frame(dst=ALL, src=mac), A, B, C)
+        report.check("stopped: frames from a new MAC still pass", copies == {B: 1, C: 1}, copies)
+        report.check("`sluice status` shows LEARNING_BEHIND", gateway.wait_reason("LEARNING_BEHIND"))
+    report.check("running again: every host learns the MAC",
+                 wait_until(lambda: _is_behind(trio, mac, A), FOLLOWS_WITHIN, 0.1), _places(trio, mac))
+    report.check("and the condition ends", gateway.wait_reason("LEARNING_BEHIND", there=False))
 
 
 def _apply(trio: Trio, site: str) -> None:

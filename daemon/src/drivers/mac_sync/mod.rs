@@ -28,10 +28,9 @@ use cluster::host::Cluster;
 use cluster::macs::Registry;
 
 use crate::state::Shared;
-use turn::Bridge;
+use turn::{Bridge, LOOK};
 
-/// Between two turns. It stands twice in the way of a station from host to host, and an empty turn
-/// costs two uncontended locks.
+/// Between two turns while there is work, so that changes travel in batches.
 const PERIOD: Duration = Duration::from_millis(1);
 /// Changes of the MAC table that can wait: 4 MiB, half a second of learning as fast as it can be.
 const JOURNAL: usize = 1 << 18;
@@ -77,15 +76,26 @@ pub struct SharingThread {
 ///
 /// # Errors
 /// The system has no thread left.
-pub fn spawn(shared: Arc<Shared>, exchange: impl Exchange) -> std::io::Result<SharingThread> {
+pub fn spawn(shared: Arc<Shared>, cluster: Cluster) -> std::io::Result<SharingThread> {
     let stop = Arc::new(AtomicBool::new(false));
     let stopped = Arc::clone(&stop);
     let thread = std::thread::Builder::new().name("sluice-share".to_owned());
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build()?;
     let thread = thread.spawn(move || {
-        let mut bridge = Bridge::new(shared, exchange);
+        let mut effects = cluster.mac_effects();
+        let mut bridge = Bridge::new(Arc::clone(&shared), cluster);
         while !stopped.load(Ordering::Relaxed) {
-            bridge.turn();
+            let is_busy = bridge.turn() || bridge.is_waiting();
             std::thread::sleep(PERIOD);
+            if !is_busy {
+                runtime.block_on(async {
+                    tokio::select! {
+                        () = shared.mac_sync_due.notified() => {}
+                        Ok(()) = effects.changed() => {}
+                        () = tokio::time::sleep(LOOK) => {}
+                    }
+                });
+            }
         }
     })?;
     Ok(SharingThread { stop, thread: Some(thread) })

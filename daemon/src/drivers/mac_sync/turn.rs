@@ -21,7 +21,7 @@ const BATCH: usize = 2048;
 /// Stations that are told to the registry under one lock.
 const SLICE: usize = 4096;
 /// How often it looks at what seldom changes: members, and stations that found no place.
-const LOOK: Duration = Duration::from_millis(100);
+pub(super) const LOOK: Duration = Duration::from_millis(100);
 /// How often stations that no limit had room for are reported.
 const REPORT: Duration = Duration::from_secs(10);
 
@@ -97,6 +97,11 @@ impl<E: Exchange> Bridge<E> {
         let sent = self.send();
         let applied = self.apply();
         sent || applied
+    }
+
+    /// Work is under way whose next step nobody announces.
+    pub(super) fn is_waiting(&self) -> bool {
+        self.comparison.is_some() || !self.kept.is_empty() || self.looked.is_none()
     }
 
     /// Works with numbers of the registry that this bridge knows; `None`: it is another one by now.
