@@ -12,7 +12,7 @@ from .redundancy_lease import judge_return, play, whole
 from .redundancy_ring import ACROSS, Tree, fails
 
 SILENT = 200  # a station that says one word and then listens
-BURST = 32  # frames that a worker takes from a device at once
+BURST = 64  # frames that a worker takes from a device at once
 UP_SILENT = "overlay to a silent station"
 
 
