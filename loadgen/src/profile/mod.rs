@@ -10,7 +10,7 @@ mod tunnel;
 
 use std::path::Path;
 
-use pmd_config::node::{Kind, NodeErrors, NodeFile, Role};
+use pmd_config::node::{Interface, Kind, NodeErrors, NodeFile, Role};
 use serde::Deserialize;
 use toml::{Table, Value};
 
@@ -87,10 +87,7 @@ impl Profile {
     pub fn parse(text: &str, folder: &Path, cores: &str) -> Result<Self, ProfileError> {
         let Sections { interfaces, tunnels, streams } = toml::from_str(text)?;
         let mut node = node(interfaces, folder, cores)?;
-        // Default MACs follow this order.
-        node.interfaces.sort_by_key(|interface| {
-            matches!(interface.kind, Kind::Memif { role: Role::Client, .. })
-        });
+        node.interfaces.sort_by_key(is_memif_client);
         if streams.is_empty() {
             let remedy = "add a section such as [streams.up], or --stream up:from=A,to=B";
             return Err(ProfileError::value("streams", "there is none", remedy));
@@ -106,6 +103,23 @@ impl Profile {
         let streams: Result<Vec<Stream>, ProfileError> = streams.into_iter().map(read).collect();
         Ok(Self { streams: streams?, node })
     }
+}
+
+const fn is_memif_client(interface: &Interface) -> bool {
+    matches!(interface.kind, Kind::Memif { role: Role::Client, .. })
+}
+
+/// The number of an interface in default MACs. Devices may have those as static entries, so they stay as in
+/// release 0.1.0, which counted loop-back interfaces of these names too.
+fn mac_number(interfaces: &[Interface], index: usize) -> u64 {
+    let has_memif = interfaces.iter().any(|one| matches!(one.kind, Kind::Memif { .. }));
+    let reserved: &[_] = if has_memif {
+        &[(false, "loop-back.server"), (true, "loop-back.client")]
+    } else {
+        &[(false, "loop-back.ring")]
+    };
+    let place = interfaces.get(index).map(|one| (is_memif_client(one), one.name.as_str()));
+    (index + reserved.iter().filter(|reserved| Some(**reserved) < place).count()) as u64
 }
 
 /// The node file of a generator: nothing but devices.

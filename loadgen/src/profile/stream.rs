@@ -5,7 +5,7 @@ use pmd_config::node::Interface;
 use serde::Deserialize;
 use toml::Value;
 
-use super::ProfileError;
+use super::{ProfileError, mac_number};
 use crate::flow::{Flows, Order, Stations, Tagging};
 use crate::probe::Probe;
 use crate::template::Template;
@@ -255,7 +255,9 @@ impl Keys<'_> {
             self.error(key, problem, remedy)
         };
         let first = match first {
-            None => MacAddr::from_u64(0x0200_0000_0000 | (interface as u64 + 1) << 32),
+            None => MacAddr::from_u64(
+                0x0200_0000_0000 | (mac_number(self.interfaces, interface) + 1) << 32,
+            ),
             Some(text) => {
                 text.parse().map_err(|_| refused(format!("{text:?} is not a MAC address")))?
             }

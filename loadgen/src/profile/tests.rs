@@ -25,6 +25,24 @@ fn a_stream_has_everything_but_its_ends_by_default() {
 }
 
 #[test]
+fn default_macs_are_those_of_release_0_1_0() {
+    let numbers = |keys: fn(&str) -> String| {
+        let text = format!(
+            "interfaces.access = {{{}}}\ninterfaces.trunk = {{{}}}\n\
+             streams.up = {{from = 'access', to = 'trunk'}}",
+            keys("a"),
+            keys("t")
+        );
+        let stream = &Profile::parse(&text, Path::new("/run/g"), "auto").unwrap().streams[0];
+        [stream.source.first, stream.destination.first].map(|mac| mac.to_u64() >> 32)
+    };
+    assert_eq!(numbers(|_| "kind = 'ring'".to_owned()), [0x201, 0x203]);
+    assert_eq!(numbers(|at| format!("kind = 'memif', socket = '/{at}'")), [0x201, 0x203]);
+    let client = |at: &str| format!("kind = 'memif', role = 'client', socket = '/{at}'");
+    assert_eq!(numbers(client), [0x202, 0x204]);
+}
+
+#[test]
 fn every_key_of_a_stream_is_read() {
     let text = "[streams.up]\nfrom = \"b\"\nto = \"a\"\noctets = \"imix\"\nvlan = \"100-199\"\n\
         arrives = \"untagged\"\nsource = \"02:00:00:00:01:00\"\nstations = 1000\nsources = 500\n\

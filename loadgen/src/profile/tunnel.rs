@@ -7,7 +7,7 @@ use pmd_config::node::Interface;
 use serde::Deserialize;
 use toml::{Table, Value};
 
-use super::ProfileError;
+use super::{ProfileError, mac_number};
 use crate::tunnel::{Kind, Tunnel};
 
 /// The keys of a section.
@@ -33,12 +33,12 @@ pub(super) fn read(
             let remedy = format!("add a section [interfaces.{name}], or name one that is there");
             return Err(ProfileError::value(format!("tunnels.{name}"), problem, remedy));
         };
-        *place = Some(tunnel(&name, index, value)?);
+        *place = Some(tunnel(&name, mac_number(interfaces, index), value)?);
     }
     Ok(tunnels)
 }
 
-fn tunnel(name: &str, index: usize, value: Value) -> Result<Tunnel, ProfileError> {
+fn tunnel(name: &str, number: u64, value: Value) -> Result<Tunnel, ProfileError> {
     let Section { kind, local, remote } = value.try_into().map_err(|error: toml::de::Error| {
         let remedy = "write kind, and local and remote as IPv4 addresses";
         ProfileError::value(format!("tunnels.{name}"), error.message(), remedy)
@@ -58,6 +58,6 @@ fn tunnel(name: &str, index: usize, value: Value) -> Result<Tunnel, ProfileError
         return Err(ProfileError::value(format!("tunnels.{name}.remote"), problem, remedy));
     }
     // A station that no stream has.
-    let mac = MacAddr::from_u64(0x02fd_0000_0000 | index as u64);
+    let mac = MacAddr::from_u64(0x02fd_0000_0000 | number);
     Ok(Tunnel { kind, ours: local, theirs: remote, mac, peer: MacAddr::ZERO })
 }
