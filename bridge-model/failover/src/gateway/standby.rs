@@ -128,20 +128,22 @@ impl Gateway {
                     && self.is_to_keep(assignments, *id)
         };
         let taken = held.taken.iter().copied().filter(is_taken).collect();
-        if Some(assignments.generation()) != self.generation() {
-            // What is known of failures is about another generation.
-            return Gates { taken, rerouted: in_force.rerouted.clone() };
-        }
         let has_moved = |gate: &Gate| {
             let has_failed = |host: NodeId| self.has_failed(host, gate.segment);
             has_failed(gate.line.designated) && !gate.line.backup.is_some_and(has_failed)
         };
-        let is_rerouted = |id: &GateId| assignments.gates().get(id.index()).is_some_and(has_moved);
+        // A host without heartbeats can hear of the next assignment before it hears of the failure.
+        let is_outdated = Some(assignments.generation()) != self.generation();
+        let is_rerouted = |id: &GateId| {
+            is_outdated && in_force.rerouted.contains(id)
+                || assignments.gates().get(id.index()).is_some_and(has_moved)
+                    && self.is_to_keep(assignments, *id)
+        };
         Gates { taken, rerouted: held.rerouted.iter().copied().filter(is_rerouted).collect() }
     }
 
     /// The next assignment can be committed between the fence and the takeover. The takeover goes ahead if that makes
-    /// this host the DF.
+    /// the backup the DF.
     fn is_to_keep(&self, running: &Assignments, gate: GateId) -> bool {
         let Some((known, old)) = self.assignments.as_deref().zip(running.gates().get(gate.index()))
         else {

@@ -188,7 +188,8 @@ fn judge(world: &mut World) -> Verdict {
 }
 
 /// Seeds that reach a rare order of events. Every run includes them.
-const RARE: [(Class, u64); 10] = [
+const RARE: [(Class, u64); 11] = [
+    (Class::WhileCompiling, 14),
     (Class::Process, 887),
     (Class::FlapAfterDrain, 815),
     (Class::Drills, 130),
