@@ -6,6 +6,7 @@ import json
 import os
 import subprocess
 import sys
+import time
 
 from .netns import PATIENCE, LabError, wait_until
 from .numbered import OVERRUN, RECORD, SENT
@@ -87,7 +88,7 @@ class Tally:
         self._process = lab.spawn(next(iter(places.values())).namespace, sys.executable, "-m",
                                   "lab.numbered", plan, stdin=subprocess.DEVNULL)
         lab.on_close(self._records.close)
-        if not wait_until(lambda: self.mark() > 0 or self._process.poll() is not None, PATIENCE):
+        if not wait_until(lambda: self._read() > 0 or self._process.poll() is not None, PATIENCE):
             raise LabError("the sender of numbered frames does not start")
         self._check_running()
 
@@ -104,10 +105,17 @@ class Tally:
         """Ends the streams; the figures stay."""
         self._process.terminate()
         self._process.wait(PATIENCE)
-        self.mark()
+        self._read()
         self._records.close()
 
     def mark(self):
+        """The number of a tick that is sent after this call. It waits for the recorder, which can be seconds behind."""
+        now = time.time_ns()
+        if not wait_until(lambda: self._read() and self._sent[-1] >= now or self._process.poll() is not None, PATIENCE, 0.005):
+            raise LabError("the recorder of numbered frames does not catch up")
+        return len(self._sent)
+
+    def _read(self):
         """Reads what is new; the number of the next tick."""
         octets = self._rest + (b"" if self._records.closed else self._records.read())
         whole = len(octets) - len(octets) % RECORD.size
@@ -144,7 +152,7 @@ class Tally:
 
     def settled(self):
         """The mark before which every frame has had the time to arrive."""
-        return max(0, self.mark() - self._ticks(_ON_ITS_WAY))
+        return max(0, self._read() - self._ticks(_ON_ITS_WAY))
 
     def newest(self, way, place):
         """The newest tick whose frame was seen at a place, or -1."""

@@ -1,5 +1,9 @@
 """The judge of gaps and duplicates, judged: what is done to a stream on purpose must be in its figures."""
 
+import os
+import signal
+import threading
+import time
 import unittest
 
 from lab import numbered
@@ -48,6 +52,17 @@ class TallyTest(unittest.TestCase):
         self.assertGreater(outcome.lost, 100)
         # A tick is a millisecond, or longer where the sender was held up; it catches up by 20 at most.
         self.assertGreaterEqual(outcome.gap_ms, outcome.lost - 25, outcome)
+
+    def test_a_mark_is_not_in_the_past_when_the_recorder_is_behind(self):
+        sender = self.streams._process.pid
+        recorder = max(set(map(int, run("ip", "netns", "pids", self.space).stdout.split())) - {sender})
+        os.kill(recorder, signal.SIGSTOP)
+        time.sleep(0.3)
+        run("ip", "-n", self.space, "link", "set", "far", "down")
+        threading.Timer(0.3, os.kill, (recorder, signal.SIGCONT)).start()
+        down = self.streams.mark()
+        self.assertTrue(wait_until(lambda: self.streams.mark() >= down + 100, 60))
+        self.assertLess(self.streams.newest("there", "far"), down)
 
 
 if __name__ == "__main__":
