@@ -6,6 +6,7 @@ use bridge_model::text::Quoted;
 use fabric::{Health, Site, Update};
 
 use crate::framing::Framer;
+use crate::heartbeat::Heartbeat;
 use crate::message::{self, Message, Tables};
 use crate::networks::Networks;
 use crate::replica::Replica;
@@ -17,6 +18,8 @@ pub(crate) const PROBE_SECONDS: u32 = 5;
 pub(crate) const DEAD_SECONDS: u32 = 30;
 /// The schema has no column for another one.
 const VXLAN_PORT: u16 = 4789;
+const NO_ANSWER: &str = "ovn-controller-vtep does not answer; start it, and check that it reaches \
+                         OVN's southbound database and has the version of ovn-northd";
 
 /// What a [`Client`] wants done.
 #[derive(Debug, Default)]
@@ -34,6 +37,7 @@ pub struct Client {
     site: Site,
     connection: Connection,
     networks: Networks,
+    heartbeat: Heartbeat,
     health: Option<Health>,
     is_synced: bool,
     /// What was wrong at the last tick. Most of it is a step of an ordinary change, and over by the next.
@@ -62,6 +66,7 @@ impl Client {
             site,
             connection: Connection::default(),
             networks: Networks::default(),
+            heartbeat: Heartbeat::default(),
             health: None,
             is_synced: false,
             suspected: BTreeSet::new(),
@@ -86,6 +91,7 @@ impl Client {
         self.connection = Connection::default();
         self.output.bytes.clear();
         self.networks.hold();
+        self.heartbeat.disconnected();
         let text = format!("the database at {} {error}", self.database);
         self.set_health(match self.health {
             Some(Health::Up | Health::Stale(_)) => Health::Stale(text),
@@ -97,6 +103,7 @@ impl Client {
     pub fn set_site(&mut self, site: Site) {
         self.site = site;
         self.assign();
+        self.review_health();
         self.write();
     }
 
@@ -112,16 +119,27 @@ impl Client {
                     self.connection.is_writing = false;
                     self.connection.failure = failure;
                 }
+                Message::HeartbeatWritten { has_succeeded } => {
+                    self.heartbeat.written(has_succeeded);
+                }
                 Message::Echo { reply } => self.send(&reply),
                 Message::Other => {}
             }
+            self.review_health();
         }
         self.write();
         Ok(())
     }
 
+    /// A second has passed without a connection.
+    pub fn tick_offline(&mut self) {
+        self.heartbeat.tick();
+        self.review_health();
+    }
+
     /// A second has passed on an open connection.
     pub fn tick(&mut self) -> Result<(), Error> {
+        self.tick_offline();
         self.connection.silent_seconds += 1;
         match self.connection.silent_seconds {
             PROBE_SECONDS => self.send(&message::echo()),
@@ -166,10 +184,32 @@ impl Client {
         };
         self.networks.assign(&self.site, replica, updates);
         self.connection.needs_plan = true;
+    }
+
+    /// A gateway that misses OVN's changes for long is down: the VNIs that it holds may belong to other networks by now.
+    fn review_health(&mut self) {
+        let Some(replica) = &self.connection.replica else {
+            if let Some(Health::Stale(why)) = &self.health
+                && self.heartbeat.is_lost()
+            {
+                self.set_health(Health::Down(why.clone()));
+            }
+            return;
+        };
+        if let Some(fault) = unsupported(&self.site) {
+            return self.set_health(Health::Down(fault));
+        }
+        if let Some(operation) = self.heartbeat.advance(&self.site.host, replica) {
+            self.send(&message::heartbeat(&operation));
+        }
         // A controller that exits deletes the chassis, and the hypervisors then refuse this gateway.
         let unserved = self.networks.faults().first().filter(|_| !self.networks.follows_any());
-        let fault = unsupported(&self.site).or(unserved.cloned());
-        self.set_health(fault.map_or(Health::Up, Health::Down));
+        self.set_health(match unserved {
+            Some(fault) => Health::Down(fault.clone()),
+            None if self.heartbeat.is_lost() => Health::Down(NO_ANSWER.to_owned()),
+            None if self.heartbeat.is_late() => Health::Stale(NO_ANSWER.to_owned()),
+            None => Health::Up,
+        });
     }
 
     fn write(&mut self) {

@@ -10,6 +10,7 @@ mod bindings;
 mod client;
 mod error;
 mod framing;
+mod heartbeat;
 mod message;
 mod networks;
 mod replica;

@@ -11,7 +11,7 @@ use crate::Error;
 
 const DATABASE: &str = "hardware_vtep";
 
-/// At most one request of each method is open, so the method serves as its id.
+/// At most one such request of each method is open, so the method serves as its id.
 fn request(method: &str, params: &Value) -> Value {
     json!({"id": method, "method": method, "params": params})
 }
@@ -34,6 +34,11 @@ pub(crate) fn transact(operations: Vec<Value>) -> Value {
     request("transact", &std::iter::once(json!(DATABASE)).chain(operations).collect())
 }
 
+/// A transaction that may be open beside the other one.
+pub(crate) fn heartbeat(operation: &Value) -> Value {
+    json!({"id": "heartbeat", "method": "transact", "params": [DATABASE, operation]})
+}
+
 pub(crate) fn echo() -> Value {
     request("echo", &json!([]))
 }
@@ -48,6 +53,10 @@ pub(crate) enum Message {
     /// The end of our transaction.
     Transacted {
         failure: Option<String>,
+    },
+    /// The end of a [`heartbeat`].
+    HeartbeatWritten {
+        has_succeeded: bool,
     },
     /// The server asks for a sign of life.
     Echo {
@@ -102,14 +111,20 @@ impl Message {
             }
             (None, r#""monitor""#, None) => Self::Snapshot(serde_json::from_str(result)?),
             (None, r#""monitor""#, Some(failure)) => return Err(Error::NoDatabase(failure)),
-            (None, r#""transact""#, None) => {
-                let results: Vec<Option<Failure>> = serde_json::from_str(result)?;
-                Self::Transacted { failure: results.into_iter().flatten().find_map(Failure::text) }
-            }
+            (None, r#""transact""#, None) => Self::Transacted { failure: first_failure(result)? },
             (None, r#""transact""#, failure) => Self::Transacted { failure },
+            (None, r#""heartbeat""#, failure) => Self::HeartbeatWritten {
+                has_succeeded: failure.is_none() && first_failure(result)?.is_none(),
+            },
             _ => Self::Other,
         })
     }
+}
+
+/// Among the results of a transaction's operations.
+fn first_failure(results: &str) -> Result<Option<String>, Error> {
+    let results: Vec<Option<Failure>> = serde_json::from_str(results)?;
+    Ok(results.into_iter().flatten().find_map(Failure::text))
 }
 
 /// `<table-updates>` (4.1.6).

@@ -10,7 +10,7 @@ use std::{fmt, io};
 use fabric::{Event, Session, Site};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
 use tokio::net::{TcpStream, UnixStream};
-use tokio::time::{MissedTickBehavior, interval, sleep, timeout};
+use tokio::time::{Interval, MissedTickBehavior, interval, sleep, timeout};
 
 use crate::{Client, Error};
 
@@ -47,9 +47,11 @@ impl<T: AsyncRead + AsyncWrite + Unpin> Stream for T {}
 /// Serves the session until the future is dropped. It reconnects by itself.
 pub async fn run(session: Session, remote: Remote) -> Infallible {
     let mut client = Client::new(remote.to_string(), next_site(&session).await);
+    let mut ticks = interval(Duration::from_secs(1));
+    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     loop {
-        let Err(error) = match offline(&session, &mut client, connect(&remote)).await {
-            Ok(stream) => converse(&session, &mut client, stream).await,
+        let Err(error) = match offline(&session, &mut client, &mut ticks, connect(&remote)).await {
+            Ok(stream) => converse(&session, &mut client, &mut ticks, stream).await,
             Err(error) => Err(error.into()),
         };
         client.disconnected(&error);
@@ -57,7 +59,7 @@ pub async fn run(session: Session, remote: Remote) -> Infallible {
             Error::Malformed(_) | Error::TooLarge => SLOW_RETRY,
             Error::Io(_) | Error::Closed | Error::Silent | Error::NoDatabase(_) => RETRY,
         };
-        offline(&session, &mut client, sleep(pause)).await;
+        offline(&session, &mut client, &mut ticks, sleep(pause)).await;
     }
 }
 
@@ -70,14 +72,20 @@ async fn connect(remote: &Remote) -> io::Result<Box<dyn Stream>> {
     })
 }
 
-/// Follows the site while `work` runs.
-async fn offline<T>(session: &Session, client: &mut Client, work: impl Future<Output = T>) -> T {
+/// Follows the site and the clock while `work` runs.
+async fn offline<T>(
+    session: &Session,
+    client: &mut Client,
+    ticks: &mut Interval,
+    work: impl Future<Output = T>,
+) -> T {
     tokio::pin!(work);
     loop {
         flush(session, client);
         tokio::select! {
             done = &mut work => return done,
             site = next_site(session) => client.set_site(site),
+            _ = ticks.tick() => client.tick_offline(),
         }
     }
 }
@@ -85,13 +93,12 @@ async fn offline<T>(session: &Session, client: &mut Client, work: impl Future<Ou
 async fn converse(
     session: &Session,
     client: &mut Client,
+    ticks: &mut Interval,
     stream: impl Stream,
 ) -> Result<Infallible, Error> {
     // The server stops reading while it has something to send, so a write must not hold up the reading.
     let (mut reader, mut writer) = tokio::io::split(stream);
     let (mut buffer, mut unsent) = (vec![0; READ_LEN], VecDeque::new());
-    let mut ticks = interval(Duration::from_secs(1));
-    ticks.set_missed_tick_behavior(MissedTickBehavior::Delay);
     client.connected();
     loop {
         unsent.extend(flush(session, client));

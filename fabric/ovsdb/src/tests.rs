@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 
 use crate::bindings::DESCRIPTION;
 use crate::client::{DEAD_SECONDS, PROBE_SECONDS};
+use crate::heartbeat::{INTERVAL_SECONDS, LATE_SECONDS, LOST_SECONDS};
 use crate::message::Uuid;
 use crate::{Client, Error};
 
@@ -38,6 +39,11 @@ fn key(switch: u8, key: Option<i64>) -> Row {
     ("Logical_Switch", switch, json!({"name": name, "description": DESCRIPTION, "tunnel_key": key}))
 }
 
+fn heartbeat(key: &Value) -> Row {
+    let new = json!({"name": "sluice-heartbeat:gw-a", "description": "", "tunnel_key": key});
+    ("Logical_Switch", 9, new)
+}
+
 fn mac(row: u8, switch: u8, mac: u8, vtep: u8) -> Row {
     let mac = format!("02:00:00:00:00:{mac:02x}");
     let new = json!({"MAC": mac, "ipaddr": "", "logical_switch": to(switch), "locator": to(vtep)});
@@ -53,6 +59,15 @@ fn gone((table, number, _): Row) -> Row {
     (table, number, Value::Null)
 }
 
+/// What becomes of a heartbeat.
+#[derive(Clone, Copy, PartialEq)]
+enum Fate {
+    Answered,
+    Unanswered,
+    Refused,
+    Unread,
+}
+
 struct Rig {
     client: Client,
     site: Site,
@@ -63,7 +78,9 @@ struct Rig {
     macs: BTreeMap<(Vni, IndividualMac), IpAddr>,
     health: Health,
     problems: BTreeMap<String, String>,
+    /// All but the heartbeats.
     sent: Vec<Value>,
+    heartbeats: Fate,
 }
 
 impl Rig {
@@ -92,6 +109,7 @@ impl Rig {
             health: Health::Up,
             problems: BTreeMap::new(),
             sent: Vec::new(),
+            heartbeats: Fate::Answered,
         };
         let locator =
             |last| ("Physical_Locator", last, json!({"dst_ip": format!("192.0.2.{last}")}));
@@ -148,8 +166,8 @@ impl Rig {
     fn wait(&mut self, seconds: u32) {
         for _ in 0..seconds {
             self.client.tick().unwrap();
+            self.settle();
         }
-        self.settle();
     }
 
     fn change_site(&mut self, change: impl FnOnce(&mut Site)) {
@@ -180,12 +198,31 @@ impl Rig {
     fn settle(&mut self) {
         let (before, output) = (self.in_force(), self.client.take_output());
         let sent = serde_json::Deserializer::from_slice(&output.bytes).into_iter::<Value>();
-        self.sent.extend(sent.map(Result::unwrap));
+        let (heartbeats, others): (Vec<_>, _) =
+            sent.map(Result::unwrap).partition(|message| message["id"] == "heartbeat");
+        self.sent.extend(others);
         for update in output.updates {
             self.apply(update);
         }
         if self.in_force() != before {
             self.change_site(|_| {});
+        }
+        if !heartbeats.is_empty() {
+            self.take_heartbeat();
+        }
+    }
+
+    fn take_heartbeat(&mut self) {
+        match self.heartbeats {
+            Fate::Unread => {}
+            Fate::Refused => self.receive(&json!({"id": "heartbeat", "result": [{"error": "no"}]})),
+            Fate::Answered | Fate::Unanswered => {
+                self.commit([heartbeat(&json!(["set", []]))]);
+                self.receive(&json!({"id": "heartbeat", "result": [{}]}));
+            }
+        }
+        if self.heartbeats == Fate::Answered {
+            self.commit([heartbeat(&json!(0))]);
         }
     }
 
@@ -286,6 +323,58 @@ fn a_database_that_goes_away_and_comes_back_empty_is_written_again() {
         "insert Logical_Switch, insert Logical_Switch, insert Physical_Port, insert Global, \
          insert Physical_Switch, mutate Global"
     );
+}
+
+#[test]
+fn a_controller_that_stops_answering_is_stale_and_then_down() {
+    for fate in [Fate::Unanswered, Fate::Refused, Fate::Unread] {
+        let mut rig = Rig::served();
+        rig.wait(10 * INTERVAL_SECONDS);
+        rig.heartbeats = fate;
+        rig.wait(LATE_SECONDS - 1);
+        assert_eq!(rig.health, Health::Up);
+        rig.wait(LOST_SECONDS - LATE_SECONDS);
+        assert!(matches!(rig.health, Health::Stale(_)));
+        rig.wait(1);
+        assert!(matches!(rig.health, Health::Down(_)));
+        assert_eq!(rig.state(), SERVED);
+    }
+}
+
+#[test]
+fn a_database_that_was_away_for_long_counts_only_after_the_controller_has_answered() {
+    let mut rig = Rig::served();
+    rig.disconnect();
+    for _ in 0..LOST_SECONDS {
+        rig.client.tick_offline();
+    }
+    rig.settle();
+    assert!(matches!(rig.health, Health::Down(_)));
+    rig.heartbeats = Fate::Unanswered;
+    rig.connect();
+    assert!(matches!(rig.health, Health::Down(_)));
+    rig.commit([key(WEB, Some(0)), key(DB, Some(7)), heartbeat(&json!(0))]);
+    assert_eq!((rig.bridge_of(Vni::new(7).unwrap()), rig.health), (name("db"), Health::Up));
+}
+
+#[test]
+fn an_answer_to_an_earlier_run_does_not_count() {
+    let mut rig = Rig { database: Rig::served().database, heartbeats: Fate::Unread, ..Rig::new() };
+    rig.connect();
+    assert!(matches!(rig.health, Health::Down(_)));
+    assert_eq!(rig.state(), SERVED);
+}
+
+#[test]
+fn a_heartbeat_that_is_refused_or_deleted_is_written_again() {
+    for fate in [Fate::Refused, Fate::Unanswered] {
+        let mut rig = Rig { heartbeats: fate, ..Rig::new() };
+        rig.connect();
+        rig.commit([gone(heartbeat(&Value::Null))]);
+        rig.heartbeats = Fate::Answered;
+        rig.wait(1);
+        assert_eq!(rig.health, Health::Up);
+    }
 }
 
 #[test]
@@ -390,6 +479,7 @@ fn a_site_that_ovn_cannot_use_is_not_written() {
 #[test]
 fn echoes_go_both_ways_and_a_silent_server_is_given_up() {
     let mut rig = Rig::served();
+    rig.heartbeats = Fate::Unread;
     rig.receive(&json!({"id": "echo", "method": "echo", "params": [1]}));
     rig.wait(PROBE_SECONDS - 1);
     assert_eq!(rig.sent, [json!({"id": "echo", "result": [1], "error": null})]);

@@ -15,6 +15,8 @@ from .ovn_pair import OvnPair, block
 from .pair import GATEWAYS, VID
 
 _UNIT = Path(__file__).parents[3] / "packaging" / "sluiced.service"
+# Until a gateway gives its controller up.
+_LOST_SECONDS = 20 + PATIENCE
 
 
 def run(report: Report) -> None:
@@ -26,6 +28,7 @@ def run(report: Report) -> None:
         _guests(report, pair)
         _bad_rows(report, pair)
         _new_database(report, pair)
+        _silent_controller(report, pair)
         _pinned_vni(pair)
         _reused_vni(report, pair)
 
@@ -105,6 +108,17 @@ def _new_database(report: Report, pair: OvnPair) -> None:
     pair.reaches("with databases that began empty", "hv-1", 11)
 
 
+def _silent_controller(report: Report, pair: OvnPair) -> None:
+    name = _forwarder(pair, VID)
+    start = pair.vteps[name].stop_controller()
+    report.check("a controller that ends without a word is a condition",
+                 pair.gateways[name].wait_reason("CONTROLLER_DOWN", seconds=_LOST_SECONDS), pair.gateways[name].reasons())
+    report.check("and the other gateway takes over", _leaves(pair, name, VID))
+    pair.reaches("by that gateway", "hv-1", 11)
+    start()
+    pair.settle()
+
+
 def _reused_vni(report: Report, pair: OvnPair) -> None:
     """`old` is deleted and `new` gets its VNI, while the DF of `old` hears nothing of it and the other gateway does."""
     first, central = pair.gateways[GATEWAYS[0]], pair.central
@@ -145,6 +159,7 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
         "old server": Place(pair.stations, "server", vids["old"]), "guest": Place(pair.stations, "hv-2")})
     report.check("OVN gives the VNI to the next network", create("new") == vni)
     report.check("the new network works while a gateway is behind", streams.wait_flow(2, PATIENCE, streams.mark()))
+    report.check("that gateway leaves the old VLAN to the other", _leaves(pair, behind, vids["old"]))
     start()
     pair.settle()
     report.check("and when it has caught up", streams.wait_flow(2, PATIENCE, streams.mark()))
@@ -154,7 +169,8 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
                  (outcomes, streams.mistagged))
     first.cli("delete", f"vlanLinks/gw/{vids['old']}")
     report.check("a logical switch goes with its VLAN link", wait_until(
-        lambda: all(set(vtep.ctl("list-ls").split()) == {"new", "web"} for vtep in pair.vteps.values()), PATIENCE, 0.2))
+        lambda: all(set(vtep.ctl("list-ls").split()) == {"new", "web", f"sluice-heartbeat:{name}"}
+                    for name, vtep in pair.vteps.items()), PATIENCE, 0.2))
 
 
 def _pinned_vni(pair: OvnPair) -> None:
@@ -166,7 +182,16 @@ def _pinned_vni(pair: OvnPair) -> None:
     pair.reaches("an access port of the gateway that stands by", name, 15)
 
 
+def _leaves(pair: OvnPair, name: str, vid: int) -> bool:
+    return bool(wait_until(lambda: _forwarders(pair, vid) == set(GATEWAYS) - {name}, _LOST_SECONDS, 0.5))
+
+
 def _forwarder(pair: OvnPair, vid: int) -> str:
-    return next(name for name, gateway in pair.gateways.items()
-                for port in gateway.json("ports")["ports"]
-                for span in port.get("forwardingVids", ()) if span["first"] <= vid <= span["last"])
+    wait_until(lambda: len(_forwarders(pair, vid)) == 1, PATIENCE, 0.2)
+    return _forwarders(pair, vid).pop()
+
+
+def _forwarders(pair: OvnPair, vid: int) -> set[str]:
+    return {name for name, gateway in pair.gateways.items()
+            for port in gateway.json("ports")["ports"]
+            for span in port.get("forwardingVids", ()) if span["first"] <= vid <= span["last"]}

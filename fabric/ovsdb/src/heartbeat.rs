@@ -1,0 +1,96 @@
+//! Whether the controller still writes the database.
+//!
+//! The schema shows no sign of a controller that has crashed. But `ovn-controller-vtep` sets the `tunnel_key` of every
+//! logical switch without a network to 0. So the gateway keeps one such row, clears its key, and waits for the 0. The
+//! controller writes all its rows in one transaction, so with that answer the others are up to date as well.
+
+use bridge_model::types::Name;
+use serde_json::{Value, json};
+
+use crate::message::LogicalSwitch;
+use crate::replica::Replica;
+
+/// From an answer to the next heartbeat. Each makes the controller recompute everything.
+pub(crate) const INTERVAL_SECONDS: u32 = 5;
+/// From an answer until the next one is late.
+pub(crate) const LATE_SECONDS: u32 = 10;
+/// From an answer until the gateway leaves its VLANs to another one. A restart of the database or the controller is shorter.
+pub(crate) const LOST_SECONDS: u32 = 20;
+
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Phase {
+    #[default]
+    Due,
+    /// The key in the replica is still the previous answer.
+    Clearing,
+    Cleared,
+    Idle,
+}
+
+/// It outlives a connection.
+#[derive(Debug, Default)]
+pub(crate) struct Heartbeat {
+    phase: Phase,
+    seconds_since_answer: Option<u32>,
+}
+
+impl Heartbeat {
+    pub(crate) fn is_late(&self) -> bool {
+        self.is_older_than(LATE_SECONDS)
+    }
+
+    /// Also before the first answer: the database may be of any age.
+    pub(crate) fn is_lost(&self) -> bool {
+        self.is_older_than(LOST_SECONDS)
+    }
+
+    fn is_older_than(&self, limit: u32) -> bool {
+        self.seconds_since_answer.is_none_or(|seconds| seconds >= limit)
+    }
+
+    pub(crate) fn tick(&mut self) {
+        self.seconds_since_answer = self.seconds_since_answer.map(|age| age.saturating_add(1));
+        if self.phase == Phase::Idle && self.is_older_than(INTERVAL_SECONDS) {
+            self.phase = Phase::Due;
+        }
+    }
+
+    pub(crate) fn disconnected(&mut self) {
+        self.phase = Phase::Due;
+    }
+
+    /// The server has replied to the operation of [`Self::advance`].
+    pub(crate) fn written(&mut self, has_succeeded: bool) {
+        self.phase = if has_succeeded { Phase::Cleared } else { Phase::Idle };
+    }
+
+    /// Looks for the answer, and returns the operation of the next heartbeat if that is due.
+    pub(crate) fn advance(&mut self, host: &Name, replica: &Replica) -> Option<Value> {
+        if matches!(self.phase, Phase::Clearing | Phase::Idle) {
+            return None;
+        }
+        // No bridge has a colon in its name.
+        let name = format!("sluice-heartbeat:{host}");
+        let row = replica.logical_switches.values().find(|row| row.name == name);
+        if self.phase == Phase::Due {
+            self.phase = Phase::Clearing;
+            return Some(clear(&name, row));
+        }
+        match row.map(|row| row.tunnel_key.as_slice()) {
+            Some([]) => {}
+            Some(_) => (self.phase, self.seconds_since_answer) = (Phase::Idle, Some(0)),
+            None => self.phase = Phase::Idle,
+        }
+        None
+    }
+}
+
+fn clear(name: &str, row: Option<&LogicalSwitch>) -> Value {
+    match row {
+        Some(_) => json!({
+            "op": "update", "table": "Logical_Switch",
+            "where": [["name", "==", name]], "row": {"tunnel_key": ["set", []]},
+        }),
+        None => json!({"op": "insert", "table": "Logical_Switch", "row": {"name": name}}),
+    }
+}
