@@ -202,10 +202,6 @@ const RARE: [(Class, u64); 11] = [
     (Class::ProbedTwo, 40),
 ];
 
-/// Two drills overlap so that a whole generation passes without a forwarder, and the takeover after it gets no record.
-/// This is a known hole in `docs/design/failover.md`. It is printed, and every other check must hold.
-const UNRECORDED: (Class, u64) = (Class::Drills, 196);
-
 fn check(class: Class) {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     let (shown, from) = (number("SLUICE_SIM_SEED"), number("SLUICE_SIM_FROM").unwrap_or(0));
@@ -228,10 +224,6 @@ fn check(class: Class) {
                 world.plan.faults.iter().map(|one| (one.kind, one.host, one.end.is_some()));
             let (layout, faults) = (world.plan.layout, faults.collect::<Vec<_>>());
             println!("{class:?} seed {seed}: {violation} ({layout:?}, {faults:?})");
-            if (class, seed) == UNRECORDED && violation.starts_with("no record") {
-                println!("{class:?} seed {seed} is a known hole, and is not counted");
-                continue;
-            }
             violations += 1;
         }
     }
