@@ -161,8 +161,8 @@ def _reused_vni(report: Report, pair: OvnPair) -> None:
     report.check("the new network works while a gateway is behind", streams.wait_flow(2, PATIENCE, streams.mark()))
     report.check("that gateway leaves the old VLAN to the other", _leaves(pair, behind, vids["old"]))
     start()
-    pair.settle()
-    report.check("and when it has caught up", streams.wait_flow(2, PATIENCE, streams.mark()))
+    report.check("it catches up", pair.gateways[behind].wait_reason("CONTROLLER_DOWN", there=False, seconds=PATIENCE))
+    report.check("and the new network still works", streams.wait_flow(2, PATIENCE, streams.mark()))
     streams.stop()
     outcomes = [streams.outcome(way) for way in streams.ways]
     report.check("no frame has crossed between the two", all(one.once for one in outcomes) and not streams.mistagged,
