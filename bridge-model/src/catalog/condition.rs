@@ -193,11 +193,11 @@ conditions! {
         remedy: "Set `floodGroup` on the bridge to the group in the message, and leave `ingressReplication` off on the tunnel. Or have the VTEP flood to each host by unicast.",
         details: "The message is about the newest such frame. The condition clears when the group is joined, or five minutes after the last frame. It cannot be raised if a snooping switch keeps the group from this host, or if the underlay link has a `kernel` interface, which gets these frames.";
     ControllerDown = "CONTROLLER_DOWN", Error,
-        meaning: "The zone's controller has not synchronised since this host started, or says that the fabric does not reach this host.",
+        meaning: "The zone's controller has not synchronised since this host started, says that the fabric does not reach this host, or has been silent for too long (OVN).",
         effect: "A gateway leaves its VLANs and MLAGs to another one that can forward. Without one it goes on with the peers and MACs that it has.",
-        remedy: "See the message and `sluice fabric`. Check FRR's sessions, the database, or the program that uses the API.";
+        remedy: "See the message and `sluice fabric`. For EVPN, check that FRR runs and its BGP sessions are up. For OVN, check the `hardware_vtep` database and ovn-controller-vtep. For the API, check the program that uses it.";
     ControllerStale = "CONTROLLER_STALE", Warning,
-        meaning: "This host has lost its connection to the zone's controller.",
+        meaning: "This host has lost its connection to the zone's controller, or the controller does not answer.",
         effect: "Forwarding goes on with the last peers, MACs and routes. New VTEPs are not reached.",
         remedy: "See the message, and start the controller or its database again.";
     ControllerProblem = "CONTROLLER_PROBLEM", Warning,

@@ -120,7 +120,7 @@ macro_rules! drop_reasons {
 
 drop_reasons! {
     Malformed = "malformed", Admission, Attack,
-        "The frame is shorter than an Ethernet header, or its tag stack is truncated.",
+        "The frame is shorter than an Ethernet header, or its tag stack is truncated. From a VM with `tso`, it can also be a super-frame or a checksum request that does not fit the frame's headers, or asks for more than 1024 segments.",
         "Look at the sample frame and at the receive errors of the port: a failing cable, driver or sender truncates frames.";
     BufferChained = "buffer_chained", Admission, Bug,
         "The driver delivered a frame in several buffers although it fits into one.",
@@ -216,7 +216,7 @@ drop_reasons! {
         "The destination MAC is not in the MAC table, and `floodUnknownUnicast` is off for every port that the frame could be flooded to.",
         "Nothing, if no such end host exists. One that is silent for longer than `ageing`, or is on a port that does not learn, needs an entry in `staticMacs`.";
     NoBuffer = "no_buffer", Forward, Capacity,
-        "There was no free buffer for a copy of a flooded frame, or for a fragment.",
+        "There was no free buffer for a copy of a flooded frame, for a fragment, or for a segment of a VM's super-frame.",
         "Raise `memory` in the node file, or find the source of the flooding.";
     StormEgress = "storm_egress", Transmit, Attack,
         "The BUM traffic that leaves the port, or a VLAN on it, exceeds its storm control limit.",
