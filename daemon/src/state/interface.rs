@@ -250,6 +250,17 @@ impl Interface {
         matches!(self.config.kind, Kind::VhostUser { .. })
     }
 
+    /// What to do about a missing carrier, if a program is at the other end instead of a cable.
+    pub fn peer_remedy(&self) -> Option<String> {
+        let (peer, socket) = match &self.config.kind {
+            Kind::Memif { socket, .. } => ("memif peer", socket),
+            Kind::VhostUser { socket, .. } => ("VM", socket),
+            Kind::VirtioUser { socket } => ("vhost-user back end", socket),
+            _ => return None,
+        };
+        Some(format!("Start the {peer}, and check that it uses the socket {}.", socket.display()))
+    }
+
     const fn running(&self) -> Option<&RunningDevice> {
         match &self.hardware {
             Hardware::Started(device) => Some(device),

@@ -41,11 +41,19 @@ pub(super) fn conditions(shared: &Shared, site: &SiteView, list: &mut Vec<Condit
         let out = left_out(name, view, site).into_iter();
         let out: Vec<_> = out.map(|out| format!("{}: {}", out.interface, out.why)).collect();
         if !out.is_empty() {
-            let remedy = (view.mode == Mode::Static).then(|| STATIC_REMEDY.to_owned());
+            let remedy = peer_remedy(shared, view)
+                .or_else(|| (view.mode == Mode::Static).then(|| STATIC_REMEDY.to_owned()));
             let condition = Condition::new(Reason::LagMemberOut, object, out.join("; "));
             list.push(Condition { remedy, ..condition });
         }
     }
+}
+
+/// The remedy for the first member without carrier, if that has no cable.
+pub(super) fn peer_remedy(shared: &Shared, view: &GroupView) -> Option<String> {
+    let interfaces = shared.interfaces.all();
+    let mut members = view.members.iter().filter_map(|member| interfaces.get(member.interface));
+    members.find(|interface| !interface.is_up())?.peer_remedy()
 }
 
 fn without_lacp(view: &GroupView, site: &SiteView) -> Option<String> {

@@ -231,7 +231,20 @@ fn ports(shared: &Shared, site: &SiteView, observed: &Observed, list: &mut Vec<C
                 (Reason::Standby, format!("other trunks of {} forward all its VLANs", port.bridge))
             }
         };
-        list.push(Condition::new(reason, port.object().to_string(), message));
+        let remedy = match reason {
+            Reason::LinkDown if port.members.is_empty() => {
+                port.interface_id.and_then(|id| interfaces.get(id)?.peer_remedy())
+            }
+            Reason::LinkDown => {
+                let lag = protocols.lags.iter().find(|(name, _)| port.interface == *name);
+                lag.and_then(|(_, view)| lags::peer_remedy(shared, view))
+            }
+            _ => None,
+        };
+        list.push(Condition {
+            remedy,
+            ..Condition::new(reason, port.object().to_string(), message)
+        });
     }
 }
 

@@ -54,7 +54,9 @@ pub(super) fn links(shared: &Shared, site: &SiteView, list: &mut Vec<Condition>)
         }
         let Some(name) = link_name(site, UnderlayId(at)) else { continue };
         let message = format!("underlay interface {} has no carrier", interface.name);
-        let remedy = Some("Plug in the cable, or bring up the switch port.".to_owned());
+        let remedy = interface
+            .peer_remedy()
+            .or_else(|| Some("Plug in the cable, or bring up the switch port.".to_owned()));
         list.push(Condition { remedy, ..Condition::new(Reason::LinkDown, name.as_str(), message) });
     }
 }

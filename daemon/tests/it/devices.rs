@@ -48,6 +48,22 @@ fn an_absent_interface_is_reported_and_the_others_forward() {
 }
 
 #[test]
+fn a_memif_without_a_peer_is_told_to_start_it() {
+    enter_new_namespaces();
+    let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));
+    let folder = tempfile::tempdir().unwrap();
+    let socket = folder.path().join("vm2.sock").display().to_string();
+    let memif = format!("[interfaces.vm2]\nkind = 'memif'\nsocket = '{socket}'\n");
+    let mut gateway = Gateway::new(&format!("{INTERFACES}{memif}"));
+    fs::write(gateway.site(), site()).unwrap();
+    let client = gateway.start();
+
+    let remedy = wait_condition(&client, "LINK_DOWN", "accessPorts/a2").remedy;
+    assert!(remedy.starts_with("Start the memif peer") && remedy.contains(&socket), "{remedy}");
+    gateway.stop();
+}
+
+#[test]
 fn a_port_bound_to_an_interface_that_the_node_file_lacks_waits() {
     enter_new_namespaces();
     let _cables = (Wire::cable("eth1", "p1"), Wire::cable("vm1", "p2"));

@@ -194,7 +194,10 @@ fn dead_interface(case: &Case<'_>, reason: DropReason) -> Cause {
     let (state, fix) = if reason == DropReason::PortUnbound {
         ("has no port for this frame", "Bind a trunk or an access port to it.")
     } else {
-        ("has no carrier", "Check its cable, or start the VM: see `sluice get interfaces -o wide`.")
+        (
+            "has no carrier",
+            "Check its cable, or start its VM or peer: see `sluice get interfaces -o wide`.",
+        )
     };
     Cause { why: format!("Interface {interface} {state}."), fix: fix.to_owned() }
 }
