@@ -80,6 +80,8 @@ enum Failure {
     Read { path: PathBuf, source: io::Error },
     #[error(transparent)]
     Profile(#[from] ProfileError),
+    #[error("{origin}: {source}")]
+    InFile { origin: String, source: Box<ProfileError> },
     #[error(transparent)]
     Session(#[from] SessionError),
     #[error(transparent)]
@@ -108,13 +110,22 @@ fn main() -> ExitCode {
     }
 }
 
+/// Names the profile's file, if there is one. Flags add sections to it, so the mistake may be theirs.
+fn with_file(cli: &Cli, error: ProfileError) -> Failure {
+    let Some(path) = &cli.profile else { return error.into() };
+    let is_alone = cli.interface.is_empty() && cli.tunnel.is_empty() && cli.stream.is_empty();
+    let flags = if is_alone { "" } else { " or the flags" };
+    Failure::InFile { origin: format!("{}{flags}", path.display()), source: error.into() }
+}
+
 fn run(cli: &Cli, report: &mut Report) -> Result<(), Failure> {
     let stop = Arc::new(AtomicBool::new(false));
     for signal in [SIGINT, SIGTERM] {
         signal_hook::flag::register(signal, Arc::clone(&stop))?;
     }
     let folder = tempfile::tempdir()?;
-    let profile = Profile::parse(&text(cli)?, folder.path(), &cli.cpu)?;
+    let profile = Profile::parse(&text(cli)?, folder.path(), &cli.cpu)
+        .map_err(|error| with_file(cli, error))?;
     let streams = profile.streams.clone();
     let mut session = Session::open(profile)?;
     if cli.lacp {

@@ -35,7 +35,7 @@ pub enum ProfileError {
     #[error("the profile cannot be read: {0}")]
     Syntax(#[from] toml::de::Error),
     /// An interface that the node file's reader refuses.
-    #[error("{0}")]
+    #[error("{}", by_key(.0))]
     Interfaces(#[from] NodeErrors),
     /// A value that makes no sense.
     #[error("{object}: {problem}; {remedy}")]
@@ -57,6 +57,12 @@ pub enum ProfileError {
         /// What it should look like.
         example: &'static str,
     },
+}
+
+/// Without lines and excerpts: they are those of a node file that the user has never seen.
+fn by_key(errors: &NodeErrors) -> String {
+    let lines = errors.iter().map(|error| format!("{}; {}", error.message, error.help));
+    lines.collect::<Vec<_>>().join("\n")
 }
 
 impl ProfileError {

@@ -129,7 +129,7 @@ fn an_interface_that_does_not_exist_is_named_with_those_that_do() {
 fn an_interface_is_refused_as_in_a_node_file() {
     let text = "[interfaces.a]\nkind = \"rong\"\n[streams.up]\nfrom = \"a\"\nto = \"a\"\n";
     let error = Profile::parse(text, Path::new("/run/generator"), "auto").unwrap_err().to_string();
-    assert!(error.contains("did you mean \"ring\"?"), "{error}");
+    assert_eq!(error, "interfaces.a: unknown kind \"rong\"; did you mean \"ring\"?");
 }
 
 #[test]

@@ -243,3 +243,14 @@ fn an_error_is_told_and_is_in_the_result() {
         assert!(result["error"].as_str().unwrap().contains(expected), "{result}");
     }
 }
+
+#[test]
+fn a_mistake_in_a_profile_is_named_by_file_and_key() {
+    let folder = tempfile::tempdir().unwrap();
+    let profile = folder.path().join("load.toml");
+    fs::write(&profile, "[interfaces.a]\nkind = 'af_xdp'\nmtu = 9000\n").unwrap();
+    let output = generator(folder.path(), &[profile.to_str().unwrap()]).output().unwrap();
+    let error = String::from_utf8(output.stderr).unwrap();
+    let expected = "load.toml: interfaces.a.mtu: 9000 is more than af_xdp carries; write 3000";
+    assert!(error.contains(expected), "{error}");
+}
