@@ -215,6 +215,19 @@ pub enum DeviceError {
         /// What to do.
         remedy: &'static str,
     },
+    /// A kernel interface with jumbo frames takes no XDP program.
+    #[error(
+        "cannot attach an XDP program to kernel interface {interface}, whose MTU is {mtu} ({errno}): run \
+         `ip link set {interface} mtu 1500` (on a veth, at both ends), or use kind = \"af_packet\""
+    )]
+    XdpMtu {
+        /// The kernel's name of the interface.
+        interface: String,
+        /// Its MTU in the kernel.
+        mtu: u32,
+        /// Why.
+        errno: Errno,
+    },
     /// A memif device, which has no driver of DPDK, cannot do something.
     #[error("cannot {step} the memif on {} ({errno}): {remedy}", .socket.display())]
     Memif {

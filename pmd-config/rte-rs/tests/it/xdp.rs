@@ -107,3 +107,13 @@ fn an_interface_that_has_a_program_is_refused_with_the_remedy() {
     let error = second.start(&DeviceConfig::bridge(1500), &world.pool).unwrap_err().to_string();
     assert!(error.contains("v0") && error.contains("another XDP program"), "{error}");
 }
+
+#[test]
+fn an_interface_with_jumbo_frames_is_refused_with_its_mtu_and_the_remedy() {
+    let world = veth(1500, 1);
+    ip("link set v0 mtu 9000");
+    ip("link set v1 mtu 9000");
+    let mut device = Device::plug(&world.eal, &xdp("v0")).unwrap();
+    let error = device.start(&DeviceConfig::bridge(1500), &world.pool).unwrap_err().to_string();
+    assert!(error.contains("MTU is 9000") && error.contains("ip link set v0 mtu 1500"), "{error}");
+}

@@ -19,6 +19,9 @@ use program::Program;
 use std::os::fd::OwnedFd;
 use std::sync::Arc;
 
+/// The largest `mtu` with two tags. Above it, the MTU is the likely reason why a driver refuses a program.
+const KERNEL_MTU_MAX: u32 = 3008;
+
 /// The program on an interface, and a socket for each of its receive queues.
 #[derive(Debug)]
 pub(super) struct Xdp {
@@ -41,11 +44,17 @@ impl Xdp {
         let (queues, senders) = kernel.channels();
         let program =
             Program::load(queues).map_err(refusal("load an XDP program for", other_kind))?;
-        let attachment = program.attach(kernel.index()).map_err(refusal(
+        let not_attached = refusal(
             "attach an XDP program to",
             "lower its MTU (on a veth, at both ends), turn LRO off, or leave it fewer queues with \
              `ethtool -L`; the kernel's log may say which. Linux 5.9 is the first that can",
-        ))?;
+        );
+        let attachment = program.attach(kernel.index()).map_err(|errno| match kernel.mtu() {
+            Ok(mtu) if mtu > KERNEL_MTU_MAX && remedy(errno).is_none() => {
+                DeviceError::XdpMtu { interface: device.name.clone(), mtu, errno }
+            }
+            _ => not_attached(errno),
+        })?;
         // A socket is not told of a tag that the NIC has taken off.
         kernel
             .set_tag_stripping([false; 2])
