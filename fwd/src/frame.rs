@@ -46,6 +46,13 @@ pub trait Frame: Sized {
         false
     }
 
+    /// Leaves the UDP checksum behind an Ethernet and an IP header of these lengths to a device that
+    /// [computes it](Io::computes_checksums). Its field holds the sum of the pseudo header.
+    #[inline]
+    fn leave_checksum(&mut self, ethernet_len: usize, ip_len: usize) {
+        let _ = (ethernet_len, ip_len);
+    }
+
     /// Makes room for `octets` (at most 96) in front; their content is unspecified. False, and nothing
     /// changed, if there is no headroom.
     fn prepend(&mut self, octets: usize) -> bool;
@@ -118,6 +125,14 @@ pub trait Io {
     ) -> usize {
         let _ = (interface, frames, notes);
         0
+    }
+
+    /// Whether [`transmit`](Self::transmit) finishes a checksum that is [left](Frame::leave_checksum) to
+    /// `interface`. The answer must not change while frames wait in transmit bins.
+    #[inline]
+    fn computes_checksums(&self, interface: InterfaceId) -> bool {
+        let _ = interface;
+        false
     }
 
     /// The interface can send. Asked only for frames that [`transmit`](Self::transmit) left.

@@ -21,6 +21,8 @@ pub struct HeapFrame {
     start: u32,
     end: u32,
     contiguous: bool,
+    /// Where the UDP header begins whose checksum is left to the device.
+    left_checksum: Option<u32>,
 }
 
 impl HeapFrame {
@@ -29,7 +31,13 @@ impl HeapFrame {
         let mut buffer = vec![0; HEADROOM + content.len() + TAILROOM].into_boxed_slice();
         let end = HEADROOM + content.len();
         buffer[HEADROOM..end].copy_from_slice(content);
-        Self { buffer, start: narrow(HEADROOM), end: narrow(end), contiguous: true }
+        Self {
+            buffer,
+            start: narrow(HEADROOM),
+            end: narrow(end),
+            contiguous: true,
+            left_checksum: None,
+        }
     }
 
     /// A frame that claims to be chained over several buffers.
@@ -54,6 +62,18 @@ impl HeapFrame {
     pub fn reset(&mut self, octets: usize) {
         self.start = narrow(HEADROOM);
         self.end = narrow((HEADROOM + octets).min(self.buffer.len()));
+    }
+
+    /// Computes the checksum as a NIC does, if one was left.
+    fn finish_checksum(&mut self) -> Option<()> {
+        let start = self.left_checksum.take()? as usize;
+        let datagram = self.bytes_mut().get_mut(start..)?;
+        let checksum = match wire::checksum::internet(datagram) {
+            0 => 0xffff,
+            checksum => checksum,
+        };
+        datagram.get_mut(6..8)?.copy_from_slice(&checksum.to_be_bytes());
+        Some(())
     }
 }
 
@@ -85,6 +105,10 @@ impl Frame for HeapFrame {
 
     fn exceeds_buffer(&self) -> bool {
         self.octets() > DATA_ROOM
+    }
+
+    fn leave_checksum(&mut self, ethernet_len: usize, ip_len: usize) {
+        self.left_checksum = Some(narrow(ethernet_len + ip_len));
     }
 
     #[inline]
@@ -136,6 +160,10 @@ pub struct HeapIo {
     pub room: BTreeMap<InterfaceId, usize>,
     /// Interfaces with a second ring for control frames, which is never full.
     pub express: Vec<InterfaceId>,
+    /// Interfaces that compute the UDP checksums that are left to them.
+    pub offloading: Vec<InterfaceId>,
+    /// Checksums that they have computed.
+    pub offloaded: usize,
     /// Interfaces without carrier: they send nothing.
     pub down: Vec<InterfaceId>,
     /// How many more copies can be made; `None` is no bound.
@@ -195,6 +223,9 @@ impl Io for HeapIo {
             }
             None => frames.len(),
         };
+        if self.computes_checksums(interface) {
+            self.offloaded += frames.iter_mut().filter_map(HeapFrame::finish_checksum).count();
+        }
         let list = self.sent.entry(interface).or_default();
         list.extend(frames.drain(..fits).map(|frame| frame.bytes().to_vec()));
     }
@@ -205,6 +236,10 @@ impl Io for HeapIo {
         }
         let list = self.sent.entry(interface).or_default();
         list.extend(frames.drain(..).map(|frame| frame.bytes().to_vec()));
+    }
+
+    fn computes_checksums(&self, interface: InterfaceId) -> bool {
+        self.offloading.contains(&interface)
     }
 
     fn link_up(&self, interface: InterfaceId) -> bool {

@@ -25,6 +25,7 @@ static const uint64_t SLUICE_TX_CHECKSUM = RTE_MBUF_F_TX_L4_MASK;
 static const uint64_t SLUICE_TX_UDP = RTE_MBUF_F_TX_UDP_CKSUM;
 static const uint64_t SLUICE_TX_TCP_SEG = RTE_MBUF_F_TX_TCP_SEG;
 static const uint64_t SLUICE_TX_IPV4 = RTE_MBUF_F_TX_IPV4;
+static const uint64_t SLUICE_TX_IPV6 = RTE_MBUF_F_TX_IPV6;
 
 /* The buffers of a VM with offloads. */
 struct sluice_vhost_buffers {

@@ -108,7 +108,8 @@ impl<I: Io> Burst for Job<'_, I> {
             known | note_members(image, scratch, all - known - refused)
         };
         if ready == Lanes::NONE && waiting != Lanes::NONE {
-            ready = make_ready(image, frames, scratch, waiting);
+            let offloads = |port, exit| egress.offloads(io, port, exit);
+            ready = make_ready(image, frames, scratch, waiting, offloads);
         }
         if ready != all || !egress.send_ready(io, frames, scratch, now) {
             send_each(egress, io, (image, storm), (frames, scratch), (ready, counted), &ingress);

@@ -200,7 +200,8 @@ wrapping! {
 
 /// Takes `pop` octets of tags off a frame, which is long enough without, and puts the headers towards `peer`
 /// on, with a key of `mark:8 | VNI:24`. With `clamp`, a TCP SYN segment announces at most what fits
-/// packets of so many octets. False if there is no headroom.
+/// packets of so many octets. `is_offloaded` says whether the device computes the UDP checksum, and is asked
+/// only if there is one. False if there is no headroom.
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "one caller on the packet path")]
 pub(crate) fn encapsulate<F: Frame>(
@@ -209,11 +210,13 @@ pub(crate) fn encapsulate<F: Frame>(
     (peer, key): (&PeerImage, u32),
     way: &Way<'_>,
     clamp: Option<u16>,
+    is_offloaded: impl FnOnce() -> bool,
 ) -> bool {
     let extras = Extras {
         class: way.flow.class & peer.copied_class,
         clamp,
         checksum: peer.udp_checksum.then_some(peer.pseudo_sum),
+        is_offloaded,
     };
     let (to, hash) = ((way.path, way.next_hop), way.flow.hash);
     match way.path.format {
@@ -230,13 +233,15 @@ pub(crate) fn encapsulate<F: Frame>(
 
 /// What only some tunnels want.
 #[derive(Clone, Copy, Debug)]
-struct Extras {
+struct Extras<O> {
     /// What is copied of the inner packet's DSCP and ECN.
     class: u8,
     /// TCP SYN segments announce what fits packets of so many octets.
     clamp: Option<u16>,
     /// The UDP checksum, with this sum of the pseudo header.
     checksum: Option<u32>,
+    /// Whether the device computes it.
+    is_offloaded: O,
 }
 
 /// The same for headers of `LEN` octets: all offsets are constants.
@@ -248,7 +253,7 @@ fn wrap<F: Frame, W: Wrapping, const LEN: usize>(
     (path, next_hop): (&PathImage, u64),
     key: u32,
     hash: u16,
-    extras: Extras,
+    extras: Extras<impl FnOnce() -> bool>,
 ) -> bool {
     const { assert!(LEN - W::OCTETS == 14 || LEN - W::OCTETS == 18, "an Ethernet header in front") };
     if !frame.prepend(LEN - pop) {
@@ -283,8 +288,13 @@ fn wrap<F: Frame, W: Wrapping, const LEN: usize>(
         put(header, LEN - 12, (octets - ip_octets).to_be_bytes());
         put(header, LEN - 4, key.rotate_left(8).to_be_bytes());
         if let Some(pseudo) = extras.checksum {
-            let checksum = udp_checksum(header.last_chunk(), inner, pseudo);
-            put(header, LEN - 10, checksum.to_be_bytes());
+            if (extras.is_offloaded)() {
+                put(header, LEN - 10, fold(pseudo + u32::from(octets - ip_octets)).to_be_bytes());
+                frame.leave_checksum(LEN - W::OCTETS, ip_octets.into());
+            } else {
+                let checksum = udp_checksum(header.last_chunk(), inner, pseudo);
+                put(header, LEN - 10, checksum.to_be_bytes());
+            }
         }
     } else {
         put(header, LEN - 4, key.to_be_bytes());

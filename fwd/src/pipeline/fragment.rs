@@ -79,7 +79,8 @@ impl<'i> Cut<'i> {
         let way = Way::find(self.peer, Flow::of(frame.bytes(), self.pop), 0)?;
         let clamp = to.push.clamps().then(|| image.fid(fid).clamp_mtu);
         let key = self.peer.key(self.vni, mark);
-        let is_wrapped = encapsulate(frame, self.pop, (self.peer, key), &way, clamp);
+        // A device cannot sum a datagram that it gets in parts.
+        let is_wrapped = encapsulate(frame, self.pop, (self.peer, key), &way, clamp, || false);
         is_wrapped.then_some(way.path.interface).ok_or(DropReason::NoBuffer)
     }
 

@@ -4,6 +4,7 @@
 //! Each common change has a loop of its own over the burst, in which offsets are constants. Mostly one is needed.
 #![expect(clippy::inline_always, reason = "compiled for each instruction set and each change")]
 
+use bridge_model::types::InterfaceId;
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, TAG_LEN};
 use wire::tunnel::Mark;
 
@@ -13,7 +14,7 @@ use super::lanes::{Lanes, for_lanes};
 use super::rewrite::retag;
 use super::scratch::Scratch;
 use super::wrap::wrap_all;
-use crate::counters::Note;
+use crate::counters::{Note, PortSlot};
 use crate::frame::Frame;
 use crate::image::{Image, LagImage, MemberImage, Push};
 
@@ -25,6 +26,7 @@ pub(super) fn make_ready<F: Frame>(
     frames: &mut [F],
     scratch: &mut Scratch,
     mut waiting: Lanes,
+    offloads: impl Fn(PortSlot, InterfaceId) -> bool + Copy,
 ) -> Lanes {
     let (count, mut ready) = (frames.len(), Lanes::NONE);
     for_lanes(count, |index| scratch.exits[index] = scratch.member(index).image().interface());
@@ -35,7 +37,7 @@ pub(super) fn make_ready<F: Frame>(
         waiting = waiting - lanes;
         let (to, pop) = (scratch.member(first).image(), scratch.shapes[first].pop());
         if to.push.count() == Push::TUNNEL {
-            ready = ready | wrap_all(image, frames, scratch, lanes, first);
+            ready = ready | wrap_all(image, frames, scratch, lanes, first, offloads);
             continue;
         }
         let mut lag_mtu = 0;

@@ -8,6 +8,7 @@ use wire::tunnel::Mark;
 use super::egress::{Aim, Egress, Origin, Outgoing};
 use super::encap::{Flow, Way, encapsulate, layer3_mtu, padded};
 use super::fragment::Cut;
+use crate::counters::PortSlot;
 use crate::frame::{Frame, Io};
 use crate::image::{Image, MemberImage};
 
@@ -24,7 +25,7 @@ fn pad<F: Frame>(frame: &mut F, octets: usize) {
 }
 
 /// Wraps a frame of a learning domain for a peer, and says which device it leaves by. A frame that is
-/// refused may have been padded.
+/// refused may have been padded. `offloads` is as [`Egress::offloads`].
 #[inline(always)]
 #[expect(clippy::inline_always, reason = "two calls on the packet path")]
 pub(crate) fn enter<F: Frame>(
@@ -33,6 +34,7 @@ pub(crate) fn enter<F: Frame>(
     (pop, flow): (usize, Flow),
     (fid, mark): (Fid, Mark),
     to: &MemberImage,
+    offloads: impl Fn(PortSlot, InterfaceId) -> bool,
 ) -> Result<InterfaceId, DropReason> {
     let (peer, vni) = image.peer(to).ok_or(DropReason::NoDestination)?;
     if pop > 0 && frame.octets() < pop + MIN_FRAME_LEN {
@@ -41,7 +43,8 @@ pub(crate) fn enter<F: Frame>(
     let way = Way::find(peer, flow, frame.octets() - pop)?;
     let clamp = to.push.clamps().then(|| image.fid(fid).clamp_mtu);
     let key = peer.key(vni, mark);
-    if !encapsulate(frame, pop, (peer, key), &way, clamp) {
+    let is_offloaded = || offloads(to.port(), way.path.interface);
+    if !encapsulate(frame, pop, (peer, key), &way, clamp, is_offloaded) {
         return Err(DropReason::NoBuffer);
     }
     Ok(way.path.interface)
@@ -61,6 +64,14 @@ fn in_fragments<'i, F: Frame>(
 }
 
 impl<F: Frame> Egress<F> {
+    /// Whether the UDP checksum of a packet for `port` is left to `interface`. Not while a capture may see the
+    /// packet, which it has to show as on the wire.
+    #[inline]
+    pub(super) fn offloads(&self, io: &impl Io, port: PortSlot, interface: InterfaceId) -> bool {
+        io.computes_checksums(interface)
+            && !(self.taps.are_on() && self.taps.watch(port, interface))
+    }
+
     /// Sends a frame to a peer.
     #[inline(never)]
     pub(super) fn tunnel<I: Io<Frame = F>>(
@@ -72,7 +83,8 @@ impl<F: Frame> Egress<F> {
         let Outgoing { image, shape, class, to, ingress, flow, .. } = *out;
         let about = (class.word.fid(), out.mark());
         let flow = flow.unwrap_or_else(|| flow_of(&frame, shape.pop()));
-        match enter(image, &mut frame, (shape.pop(), flow), about, to) {
+        let offloads = |port, exit| self.offloads(io, port, exit);
+        match enter(image, &mut frame, (shape.pop(), flow), about, to, offloads) {
             Ok(interface) => self.queue_for(io, frame, to, interface, ingress.now),
             Err(reason) => {
                 if let Some(cut) = in_fragments(&frame, reason, out) {

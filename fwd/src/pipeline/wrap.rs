@@ -4,6 +4,7 @@
 //! works those fields out for the burst, so that a frame's headers take a few stores.
 #![expect(clippy::inline_always, reason = "compiled for each instruction set and each change")]
 
+use bridge_model::types::InterfaceId;
 use wire::ethernet::{ADDRESSES_LEN, MIN_FRAME_LEN};
 use wire::inner::source_port;
 use wire::ip::IPV4_HEADER_LEN;
@@ -16,7 +17,7 @@ use super::quick::{VXLAN_V4, be16};
 use super::ready::with_flows;
 use super::scratch::Scratch;
 use super::tunnel::enter;
-use crate::counters::Note;
+use crate::counters::{Note, PortSlot};
 use crate::frame::Frame;
 use crate::image::{Format, Image, PathImage, PeerImage};
 
@@ -31,6 +32,7 @@ pub(super) fn wrap_all<F: Frame>(
     scratch: &mut Scratch,
     lanes: Lanes,
     first: usize,
+    offloads: impl Fn(PortSlot, InterfaceId) -> bool + Copy,
 ) -> Lanes {
     let to = scratch.member(first).image();
     let plain = image.peer(&to).filter(|(peer, _)| peer.max_plain_frame > 0 && !to.push.clamps());
@@ -39,7 +41,11 @@ pub(super) fn wrap_all<F: Frame>(
         (Some((peer, _)), 4) => wrap_plain::<F, 4>(image, peer, frames, scratch, lanes),
         _ => Lanes::NONE,
     };
-    if done == lanes { done } else { done | wrap_any(image, frames, scratch, lanes - done) }
+    if done == lanes {
+        done
+    } else {
+        done | wrap_any(image, frames, scratch, lanes - done, offloads)
+    }
 }
 
 #[inline(never)]
@@ -48,13 +54,15 @@ fn wrap_any<F: Frame>(
     frames: &mut [F],
     scratch: &mut Scratch,
     lanes: Lanes,
+    offloads: impl Fn(PortSlot, InterfaceId) -> bool + Copy,
 ) -> Lanes {
     lanes.retain(|index| {
         let Some(frame) = frames.get_mut(index) else { return false };
         let (to, class) = (scratch.member(index).image(), scratch.class(index).entry());
         let pop = scratch.shapes[index].pop();
         let flow = Flow::of(frame.bytes(), pop);
-        let Ok(exit) = enter(image, frame, (pop, flow), (class.word.fid(), class.mark), &to) else {
+        let about = (class.word.fid(), class.mark);
+        let Ok(exit) = enter(image, frame, (pop, flow), about, &to, offloads) else {
             return false;
         };
         scratch.exits[index] = exit;

@@ -82,7 +82,7 @@ impl Exit<'_, '_> {
     fn wrap(&self, to: &MemberImage) -> Result<Wrapped, DropReason> {
         let (mut frame, pop) = (HeapFrame::new(self.frame), self.shape.pop());
         let (flow, about) = (flow_of(&frame, pop), (self.fid, self.mark));
-        let cut = match enter(self.image, &mut frame, (pop, flow), about, to) {
+        let cut = match enter(self.image, &mut frame, (pop, flow), about, to, |_, _| false) {
             Ok(interface) => {
                 return Ok(Wrapped { interface, frames: vec![frame.bytes().to_vec()] });
             }

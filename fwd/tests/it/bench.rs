@@ -121,6 +121,8 @@ impl Bench {
             ticks_per_second: HZ,
         });
         learner.turn(Duration::ZERO);
+        // So the oracle sees tunnels leave by both kinds of device.
+        let offloading = (0..).map(InterfaceId).take(INTERFACES).skip(1).step_by(2).collect();
         Self {
             topology,
             view,
@@ -130,7 +132,7 @@ impl Bench {
             publisher,
             worker,
             counters,
-            io: HeapIo::default(),
+            io: HeapIo { offloading, ..HeapIo::default() },
             punts,
             protocols,
             samples,

@@ -47,7 +47,7 @@ fn frame(vid: Option<u16>) -> Vec<u8> {
     [addresses.concat(), tag, vec![0x88, 0xb5], vec![0x5a; 98]].concat()
 }
 
-fn start(bench: &mut Bench, selection: Selection, ring_len: usize) -> Reader {
+pub(crate) fn start(bench: &mut Bench, selection: Selection, ring_len: usize) -> Reader {
     let (tap, reader) = capture::channel(CaptureId(0), Arc::new(selection), ring_len, LAYOUT);
     bench.worker.start_capture(tap).unwrap();
     reader

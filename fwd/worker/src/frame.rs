@@ -78,6 +78,11 @@ impl Frame for MbufFrame {
     }
 
     #[inline]
+    fn leave_checksum(&mut self, ethernet_len: usize, ip_len: usize) {
+        self.0.leave_udp_checksum(ethernet_len, ip_len);
+    }
+
+    #[inline]
     fn prepend(&mut self, octets: usize) -> bool {
         self.0.prepend(narrow(octets))
     }

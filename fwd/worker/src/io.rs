@@ -318,6 +318,13 @@ impl Io for DpdkIo {
         }
     }
 
+    /// Never for frames that are handed over: the device may be replaced while they wait in the ring.
+    #[inline]
+    fn computes_checksums(&self, interface: InterfaceId) -> bool {
+        let transmit = self.transmit.get(interface.index());
+        matches!(transmit, Some(Some(Transmit::Own(queue))) if queue.computes_checksums())
+    }
+
     #[inline]
     fn link_up(&self, interface: InterfaceId) -> bool {
         let attached = self.transmit.get(interface.index()).is_some_and(Option::is_some);

@@ -191,6 +191,18 @@ pub enum DeviceError {
         /// What DPDK logged, and what to do.
         diagnosis: Diagnosis,
     },
+    /// The NIC lacks an offload, or has it in a form that is not safe to use.
+    #[error(
+        "NIC {device} cannot have `{key} = true`: Sluice has no such offload with driver {driver}; remove the key"
+    )]
+    Offload {
+        /// The device.
+        device: String,
+        /// The field of [`NicSettings`](crate::NicSettings).
+        key: &'static str,
+        /// DPDK's name of the driver.
+        driver: String,
+    },
     /// A step of bringing it up or down failed.
     #[error("cannot {step} device {device} ({errno}): {diagnosis}")]
     Step {
@@ -268,6 +280,10 @@ impl Lease {
 
     pub(crate) fn verifies_checksums(&self) -> bool {
         self.core.nic().is_some_and(|nic| nic.settings.rx_checksum)
+    }
+
+    pub(crate) fn computes_checksums(&self) -> bool {
+        self.core.nic().is_some_and(|nic| nic.settings.tx_checksum)
     }
 
     pub(crate) fn chains_frames(&self) -> bool {

@@ -1,9 +1,10 @@
 //! A packet buffer.
 
 use arrayvec::ArrayVec;
-use dpdk_sys::rte_mbuf;
+use dpdk_sys::{SLUICE_TX_IPV4, SLUICE_TX_IPV6, SLUICE_TX_UDP, rte_mbuf};
 use std::mem::MaybeUninit;
 use std::ptr::NonNull;
+use wire::ip::IPV4_HEADER_LEN;
 
 /// Octets before the frame in a fresh buffer: room for tags and tunnel headers.
 #[expect(clippy::cast_possible_truncation, reason = "128")]
@@ -101,6 +102,19 @@ impl Mbuf {
     #[inline]
     pub const fn is_checksum_verified(&self) -> bool {
         self.head().ol_flags & dpdk_sys::SLUICE_CHECKSUM_VERIFIED != 0
+    }
+
+    /// Leaves the UDP checksum, whose field holds the sum of the pseudo header, to a queue that
+    /// [computes it](crate::TxQueue::computes_checksums). The IP header has no options, so its length
+    /// tells its version. To the NIC the packet is plain UDP, whatever tunnel it belongs to.
+    #[inline]
+    pub const fn leave_udp_checksum(&mut self, ethernet_len: usize, ip_len: usize) {
+        const UDP_HEADER_LEN: usize = 8;
+        let version = if ip_len == IPV4_HEADER_LEN { SLUICE_TX_IPV4 } else { SLUICE_TX_IPV6 };
+        let head = self.head_mut();
+        head.ol_flags |= SLUICE_TX_UDP | version;
+        // `l4_len:8 | l3_len:9 | l2_len:7`, as vhost.c asserts.
+        head.tx_offload = (UDP_HEADER_LEN << 16 | ip_len << 7 | ethernet_len) as u64;
     }
 
     /// Free octets before the frame.

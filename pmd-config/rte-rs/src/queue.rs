@@ -48,6 +48,7 @@ struct RawQueue {
     /// The driver chains frames that fit into one buffer.
     joins_frames: bool,
     verifies_checksums: bool,
+    computes_checksums: bool,
     /// A second transmit queue, for control frames.
     express: Option<Box<TxQueue>>,
 }
@@ -62,9 +63,15 @@ impl RawQueue {
         let table = (&raw const dpdk_sys::rte_eth_fp_ops).cast::<FastPath>();
         // SAFETY: the table has an entry for every device number that DPDK gives out.
         let fast_path = unsafe { table.add(usize::from(lease.device().0)) };
-        let joins_frames = lease.chains_frames();
-        let (verifies_checksums, lease) = (lease.verifies_checksums(), Arc::clone(lease));
-        Self { fast_path, index, lease, joins_frames, verifies_checksums, express: None }
+        Self {
+            fast_path,
+            index,
+            lease: Arc::clone(lease),
+            joins_frames: lease.chains_frames(),
+            verifies_checksums: lease.verifies_checksums(),
+            computes_checksums: lease.computes_checksums(),
+            express: None,
+        }
     }
 
     /// Fills `places` from the front with buffers that are the caller's then, and says how many.
@@ -229,6 +236,12 @@ impl TxQueue {
     /// Whether it leads to a VM, whose rings may stay full for any time.
     pub const fn is_of_vm(&self) -> bool {
         matches!(self.0, Transmit::Vhost(_))
+    }
+
+    /// Whether a UDP checksum may be [left](Mbuf::leave_udp_checksum) to it.
+    #[inline]
+    pub const fn computes_checksums(&self) -> bool {
+        matches!(&self.0, Transmit::Ethdev(queue) if queue.computes_checksums)
     }
 
     /// Which frames it sends with an [`Offload`](crate::Offload) in them. `None`: never any.

@@ -40,6 +40,8 @@ pub(super) fn read(fields: &Fields<'_, '_>) -> NicSettings {
         .flatten(),
         control_queue: switch(fields, "control_queue").unwrap_or(true),
         rx_checksum: switch(fields, "rx_checksum").unwrap_or(false),
+        tx_checksum: switch(fields, "tx_checksum").unwrap_or(false),
+        inner_rss: switch(fields, "inner_rss").unwrap_or(false),
         driver_args: driver_args(fields),
     };
     if !settings.autoneg && settings.speed.is_none() {
@@ -203,6 +205,8 @@ mod tests {
             link_detection: Some(LinkDetection::Poll),
             control_queue: false,
             rx_checksum: true,
+            tx_checksum: true,
+            inner_rss: true,
             driver_args: "a=1,b=[2,3]".to_owned(),
         };
         let texts = "fec = 'Base-R'\nlink_detection = 'poll'\ndriver_args = 'a=1, b=[2,3],'";
@@ -210,7 +214,7 @@ mod tests {
             let keys = format!(
                 "rx_descriptors = {q}4096{q}\ntx_descriptors = {q}512{q}\nspeed = {q}25_000{q}\n\
                  autoneg = {q}false{q}\nflow_control = {q}false{q}\ncontrol_queue = {q}false{q}\n\
-                 rx_checksum = {q}true{q}\n{texts}"
+                 rx_checksum = {q}true{q}\ntx_checksum = {q}true{q}\ninner_rss = {q}true{q}\n{texts}"
             );
             assert_eq!(settings(&keys), Ok(expected.clone()));
         }

@@ -106,7 +106,7 @@ impl Bench {
         let way = Way::find(&self.image, flow, padded(frame.len(), pop))?;
         let mut frame = HeapFrame::new(frame);
         assert!(frame.pad_to(padded(frame.octets(), pop) + pop));
-        assert!(encapsulate(&mut frame, pop, (&self.image, vni), &way, None));
+        assert!(encapsulate(&mut frame, pop, (&self.image, vni), &way, None, || false));
         Ok(frame.bytes().to_vec())
     }
 }
@@ -299,7 +299,7 @@ fn without_headroom_a_frame_is_left_alone() {
     assert!(frame.prepend(64));
     let before = frame.bytes().to_vec();
     let way = Way::find(&bench.image, Flow::of(&before, 0), before.len()).unwrap();
-    assert!(!encapsulate(&mut frame, 0, (&bench.image, 1), &way, None));
+    assert!(!encapsulate(&mut frame, 0, (&bench.image, 1), &way, None, || false));
     assert_eq!(frame.bytes(), before);
 }
 

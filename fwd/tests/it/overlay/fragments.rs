@@ -6,6 +6,7 @@ use bridge_model::catalog::reason::{DropReason, PuntReason};
 use bridge_model::compile::{HostView, InterfaceView, Link};
 use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanTag};
 use fwd::BURST;
+use fwd::capture::Selection;
 use fwd::mac::Isa;
 use fwd::trace::what_if;
 use wire::fragment::{self, Fragment, Part};
@@ -376,5 +377,36 @@ fn u14_fragments_that_are_lost_repeated_cut_and_mixed_fare_as_the_oracle_says() 
             given_up += b.expire();
         }
         assert!(delivered > 100 && given_up > 20, "{zone}: {delivered} and {given_up}");
+    }
+}
+
+#[test]
+fn a_device_computes_the_checksums_of_whole_packets_that_no_capture_sees() {
+    let zones = [
+        ("kind: vxlan", 0),
+        ("kind: gre, ipVersion: ipv6", 0),
+        ("kind: vxlan, udpChecksum: computed", 1),
+        ("kind: vxlan, ipVersion: ipv6", 1),
+    ];
+    let offloaded = |host: &mut Pair, len| {
+        assert!(!host.wrap(&packet(len)).is_empty());
+        std::mem::take(&mut host.bench.io.offloaded)
+    };
+    for (zone, checksums) in zones {
+        for link in ["", "vlan: 40"] {
+            let site = Site { zone, link, ..PLAIN };
+            let (mut a, mut b) = (site.host("a"), site.host("b"));
+            a.bench.io.offloading = vec![VM];
+            assert_eq!(offloaded(&mut a, 101), 0, "{zone}: by another device");
+            a.bench.io.offloading = vec![UP];
+            assert_eq!(offloaded(&mut a, 101), checksums, "{zone}: flooded");
+            let mut answer = packet(100);
+            answer[..12].rotate_left(6);
+            assert_eq!(a.deliver(&b.wrap(&answer)), [answer]);
+            assert_eq!(offloaded(&mut a, 1400), checksums, "{zone}: to a known MAC");
+            assert_eq!(offloaded(&mut a, 1500), 0, "{zone}: in fragments");
+            let _reader = crate::taps::start(&mut a.bench, Selection::default(), 1 << 20);
+            assert_eq!(offloaded(&mut a, 1400), 0, "{zone}: captured");
+        }
     }
 }

@@ -10,8 +10,8 @@ use crate::nic::{
 };
 use crate::remedy::Diagnosis;
 use dpdk_sys::{
-    SLUICE_DEV_INTR_RMV, SLUICE_RSS_FLOWS, SLUICE_SPEED_FIXED, rte_eth_conf, rte_eth_dev_info,
-    rte_eth_fc_conf, rte_eth_fc_mode, rte_eth_rss_reta_entry64, sluice_match,
+    SLUICE_DEV_INTR_RMV, SLUICE_RSS_FLOWS, SLUICE_RSS_INNER, SLUICE_SPEED_FIXED, rte_eth_conf,
+    rte_eth_dev_info, rte_eth_fc_conf, rte_eth_fc_mode, rte_eth_rss_reta_entry64, sluice_match,
 };
 use std::mem::MaybeUninit;
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -107,13 +107,11 @@ impl Nic {
             conf.intr_conf.set_lsc(0);
         }
         conf.intr_conf.set_rmv(u32::from(flags & SLUICE_DEV_INTR_RMV != 0));
-        if self.settings.rx_checksum {
-            let offloads = info.rx_offload_capa & dpdk_sys::SLUICE_RX_UDP_CHECKSUMS;
-            if offloads == 0 || self.driver.leaves_checksums() {
-                setting(core, "rx_checksum", -libc::ENOTSUP, log::mark())?;
-            }
-            conf.rxmode.offloads |= offloads;
-        }
+        self.configure_offloads(info, conf).map_err(|key| DeviceError::Offload {
+            device: core.name().to_owned(),
+            key,
+            driver: core.info().driver,
+        })?;
         if let Some(speed) = self.settings.speed {
             const FULL_DUPLEX: i32 = 1;
             // SAFETY: a function of two integers.
@@ -123,6 +121,38 @@ impl Nic {
                 setting(core, "speed", -libc::ENOTSUP, log::mark())?;
             }
             conf.link_speeds = flag | if self.settings.autoneg { 0 } else { SLUICE_SPEED_FIXED };
+        }
+        Ok(())
+    }
+
+    /// The error is the key of an offload that the NIC lacks.
+    fn configure_offloads(
+        &self,
+        info: &rte_eth_dev_info,
+        conf: &mut rte_eth_conf,
+    ) -> Result<(), &'static str> {
+        if self.settings.rx_checksum {
+            let offloads = info.rx_offload_capa & dpdk_sys::SLUICE_RX_UDP_CHECKSUMS;
+            if offloads == 0 || self.driver.leaves_checksums() {
+                return Err("rx_checksum");
+            }
+            conf.rxmode.offloads |= offloads;
+        }
+        if self.settings.tx_checksum {
+            let offloads = info.tx_offload_capa & dpdk_sys::SLUICE_TX_UDP_CHECKSUMS;
+            if offloads == 0 || !self.driver.sums_outer_udp {
+                return Err("tx_checksum");
+            }
+            conf.txmode.offloads |= offloads;
+        }
+        if self.settings.inner_rss {
+            if info.flow_type_rss_offloads & SLUICE_RSS_INNER == 0 {
+                return Err("inner_rss");
+            }
+            // With one queue nothing is hashed.
+            if conf.rx_adv_conf.rss_conf.rss_hf != 0 {
+                conf.rx_adv_conf.rss_conf.rss_hf |= SLUICE_RSS_INNER;
+            }
         }
         Ok(())
     }

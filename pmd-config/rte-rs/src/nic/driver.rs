@@ -7,6 +7,20 @@ use std::time::Duration;
 const TAGS: u16 = 8;
 const ETHERNET_MTU: u16 = 1500;
 
+/// The drivers with [`Driver::sums_outer_udp`].
+const SUM_OUTER_UDP: &[&str] = &[
+    "net_e1000_em",
+    "net_e1000_igb",
+    "net_e1000_igb_vf",
+    "net_igc",
+    "net_ixgbe",
+    "net_ixgbe_vf",
+    "net_i40e",
+    "net_iavf",
+    "net_ice",
+    "mlx5_pci",
+];
+
 /// How many queues work, of those that a driver offers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum QueueCounts {
@@ -55,6 +69,10 @@ pub(crate) struct Driver {
     pub(crate) link_detection: LinkDetection,
     pub(crate) queue_counts: QueueCounts,
     pub(crate) matching: Matching,
+    /// Asked for a plain UDP checksum, it writes the outer one of VXLAN over either IP version, and needs no
+    /// preparation but the sum of the pseudo header. DPDK's capability does not say so: bnxt may write the inner
+    /// one, and ena may lack IPv6.
+    pub(crate) sums_outer_udp: bool,
     quirks: &'static [Quirk],
 }
 
@@ -70,6 +88,7 @@ impl Driver {
             link_detection: LinkDetection::Interrupt,
             queue_counts: QueueCounts::Any,
             matching: Matching::Nothing,
+            sums_outer_udp: SUM_OUTER_UDP.contains(&name),
             quirks: &[],
         };
         let polled = Self { link_detection: LinkDetection::Poll, ..plain };

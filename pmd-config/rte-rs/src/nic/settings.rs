@@ -2,6 +2,7 @@
 
 /// The settings of a NIC. What is `None` is left to the driver.
 #[derive(Clone, Debug, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "independent keys of the node file")]
 pub struct NicSettings {
     /// Descriptors per receive queue.
     pub rx_descriptors: Option<u16>,
@@ -21,6 +22,10 @@ pub struct NicSettings {
     pub control_queue: bool,
     /// Whether the NIC verifies the UDP checksums of tunnels in the workers' place.
     pub rx_checksum: bool,
+    /// Whether the NIC computes them.
+    pub tx_checksum: bool,
+    /// Whether RSS hashes the headers inside a tunnel packet.
+    pub inner_rss: bool,
     /// Arguments for the driver, such as `mprq_en=1,rxqs_min_mprq=1`; may be empty.
     pub driver_args: String,
 }
@@ -37,6 +42,8 @@ impl Default for NicSettings {
             link_detection: None,
             control_queue: true,
             rx_checksum: false,
+            tx_checksum: false,
+            inner_rss: false,
             driver_args: String::new(),
         }
     }

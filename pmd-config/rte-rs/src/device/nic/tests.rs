@@ -7,6 +7,7 @@ use crate::{
     Mempool, PoolOptions, event,
 };
 use arrayvec::ArrayVec;
+use dpdk_sys::{SLUICE_RSS_FLOWS, SLUICE_RSS_INNER, rte_eth_conf};
 use etherparse::PacketBuilder;
 use nix::sched::{CloneFlags, unshare};
 
@@ -47,11 +48,68 @@ fn a_setting_that_the_driver_lacks_is_refused_by_its_key() {
         (NicSettings { speed: Some(25_000), ..plain() }, "speed"),
         (NicSettings { fec: Some(Fec::Rs), ..plain() }, "fec"),
         (NicSettings { flow_control: Some(FlowControl::Off), ..plain() }, "flow_control"),
-        (NicSettings { rx_checksum: true, ..plain() }, "rx_checksum"),
     ] {
         let mut device = Device::plug(&eal, &spec(settings)).unwrap();
         let error = device.start(&DeviceConfig::bridge(1500), &pool).unwrap_err();
         assert!(matches!(error, DeviceError::Setting { key, .. } if key == expected), "{error}");
+    }
+}
+
+#[test]
+fn an_offload_that_the_driver_lacks_is_refused_with_key_driver_and_remedy() {
+    let (eal, pool) = start_eal();
+    let plain = NicSettings::default;
+    for (settings, key) in [
+        (NicSettings { rx_checksum: true, ..plain() }, "`rx_checksum = true`"),
+        (NicSettings { tx_checksum: true, ..plain() }, "`tx_checksum = true`"),
+        (NicSettings { inner_rss: true, ..plain() }, "`inner_rss = true`"),
+    ] {
+        let mut device = Device::plug(&eal, &spec(settings)).unwrap();
+        let error = device.start(&DeviceConfig::bridge(1500), &pool).unwrap_err().to_string();
+        assert!(error.contains(key) && error.ends_with("net_null; remove the key"), "{error}");
+    }
+}
+
+/// The configuration of a NIC that claims every offload and hashes `hashed`, or the key that is refused.
+fn configured(
+    eal: &Eal,
+    driver: &str,
+    settings: NicSettings,
+    hashed: u64,
+) -> Result<rte_eth_conf, &'static str> {
+    let mut core = Core::plug(eal, &spec(settings)).unwrap();
+    core.pretend_driver(Driver::named(driver));
+    let mut info = core.raw_info();
+    (info.tx_offload_capa, info.flow_type_rss_offloads) = (u64::MAX, u64::MAX);
+    // SAFETY: zeroes are a valid configuration.
+    let mut conf: rte_eth_conf = unsafe { std::mem::zeroed() };
+    conf.rx_adv_conf.rss_conf.rss_hf = hashed;
+    core.nic().unwrap().configure_offloads(&info, &mut conf).map(|()| conf)
+}
+
+#[test]
+fn the_inner_level_is_added_on_request_where_rss_is_on() {
+    let (eal, _) = start_eal();
+    for (inner_rss, hashed, added) in
+        [(true, SLUICE_RSS_FLOWS, SLUICE_RSS_INNER), (false, SLUICE_RSS_FLOWS, 0), (true, 0, 0)]
+    {
+        let settings = NicSettings { inner_rss, ..NicSettings::default() };
+        let conf = configured(&eal, "net_bnxt", settings, hashed).unwrap();
+        assert_eq!(conf.rx_adv_conf.rss_conf.rss_hf, hashed | added);
+    }
+}
+
+#[test]
+fn checksums_are_left_only_to_drivers_that_are_known_to_write_the_outer_one() {
+    let (eal, _) = start_eal();
+    for (driver, tx_checksum, expected) in [
+        ("net_ice", true, Ok(dpdk_sys::SLUICE_TX_UDP_CHECKSUMS)),
+        ("net_ice", false, Ok(0)),
+        ("net_bnxt", true, Err("tx_checksum")),
+    ] {
+        let settings = NicSettings { tx_checksum, ..NicSettings::default() };
+        let conf = configured(&eal, driver, settings, 0);
+        assert_eq!(conf.map(|conf| conf.txmode.offloads), expected, "{driver}");
     }
 }
 
@@ -126,5 +184,5 @@ fn only_a_correct_udp_checksum_is_verified_and_only_on_request() {
     let mut core = Core::plug(&eal, &tap_as_nic(true)).unwrap();
     core.pretend_driver(Driver::named("net_virtio"));
     let error = core.start(&DeviceConfig::bridge(1500), &pool).unwrap_err();
-    assert!(matches!(error, DeviceError::Setting { key: "rx_checksum", .. }), "{error}");
+    assert!(matches!(error, DeviceError::Offload { key: "rx_checksum", .. }), "{error}");
 }
