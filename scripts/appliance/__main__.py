@@ -13,11 +13,11 @@ from pathlib import Path
 from lab.netns import Lab, LabError
 from lab.report import Report
 
-from . import install, lag, nics, uio, vhost
+from . import install, lag, nics, offloads, uio, vhost
 from .gateway import Bench
 from .image import Image
 
-PARTS = {"install": install, "nics": nics, "lag": lag, "uio": uio, "vm": vhost}
+PARTS = {"install": install, "nics": nics, "offloads": offloads, "lag": lag, "uio": uio, "vm": vhost}
 
 
 def main() -> int:

@@ -53,12 +53,16 @@ class Appliance:
         """The gateway and the CLI."""
         self.vm.run(f"dpkg --force-unsafe-io --install {PACKAGE_FOLDER}/sluice-cli_*.deb {PACKAGE_FOLDER}/sluice_*.deb")
 
-    def write_node_file(self, *, cores: str = "0", mtu: int = 1500, more: str = "") -> None:
-        """Names every NIC. With a worker on every CPU the workers sleep when idle, which spares this machine's CPUs."""
+    def write_node_file(self, *, cores: str = "0", mtu: int = 1500, more: str = "",
+                        keys: Mapping[str, str] | None = None) -> None:
+        """Names every NIC, with its lines of `keys`.
+
+        With a worker on every CPU the workers sleep when idle, which spares this machine's CPUs.
+        """
         hardware = self.vm.hardware
         self.vm.write(NODE_FILE, f'cores = "{cores}"\n{LONG_IDLE_SLEEP}\n' + "".join(
             f'[interfaces.{nic.name}]\nkind = "pci"\naddress = "{hardware.address(nic.name)}"\nmtu = {mtu}\n'
-            for nic in hardware.nics) + more)
+            + (keys or {}).get(nic.name, "") for nic in hardware.nics) + more)
 
     def set_up(self) -> None:
         self._sluice("host setup --yes")

@@ -118,6 +118,13 @@ class Vm:
         self._monitor.call("device_del", {"id": nic})
         self._monitor.wait_event("DEVICE_DELETED", device=nic)
 
+    def trace(self, event: str) -> None:
+        """Has QEMU log one of its trace events from now on."""
+        self._monitor.call("trace-event-set-state", {"name": event, "enable": True})
+
+    def traced(self, event: str) -> list[str]:
+        return [line for line in self._console.read_text(errors="replace").splitlines() if event in line]
+
     def console(self) -> str:
         """The last that QEMU and the VM's kernel have printed."""
         return "\n".join(self._console.read_text(errors="replace").splitlines()[-30:])
