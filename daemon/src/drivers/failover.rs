@@ -10,11 +10,11 @@ use bridge_model::lacp::SharedLag;
 use bridge_model::types::Name;
 use cluster::inbox::Inbox;
 use cluster::leases::{DataPlane, Leases, Order};
-use failover::Timing;
 use failover::gateway::{Action, Cell, Event, Gateway, NEVER};
 use failover::member::{self, Report};
 use failover::probing;
 use failover::switchover::digest::FrameDigest;
+use failover::{Timing, Vids};
 use fwd::Live;
 use rte_rs::PriorityMutex;
 
@@ -122,6 +122,11 @@ impl Keeper {
     /// Asks the gateway a question, which must be quick to answer.
     pub fn ask<T>(&self, question: impl FnOnce(&Gateway) -> T) -> T {
         question(&self.gateway.lock())
+    }
+
+    /// The VIDs that this host may forward at this instant.
+    pub fn leased(&self) -> Vids {
+        self.ask(|gateway| gateway.leased(self.now()))
     }
 
     /// The timers of the current assignment.

@@ -75,6 +75,17 @@ impl Gateway {
         FailedOver { taken: self.standby.vids(taken), rerouted: self.standby.vids(rerouted) }
     }
 
+    /// The VIDs that this host has the right to forward, under the assignment of the newest tables.
+    pub fn leased(&self, now: Duration) -> Vids {
+        let Some(Leases { assignments, hosts, .. }) = &self.standby.leases else {
+            return Vids::new();
+        };
+        vids::of_gates(assignments, |id, gate| {
+            let requirement = self.requirement(assignments, hosts, gate);
+            self.open_until(assignments.generation(), id, requirement) > now
+        })
+    }
+
     /// Whether the takeover thread has work, or waits for the workers.
     pub fn is_failing_over(&self, now: Duration) -> bool {
         !self.standby.unannounced.is_empty() || self.wanted(now) != self.standby.in_force

@@ -14,7 +14,7 @@ use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId, VlanTag};
 use wire::ethernet::{ADDRESSES_LEN, Header, TAG_LEN, has_tag_at};
 
 use super::digest::FrameDigest;
-use crate::Timing;
+use crate::{Timing, Vids};
 
 /// Frames of one VLAN that wait at most, and digests.
 const WAITING: usize = 8192;
@@ -259,8 +259,8 @@ impl Relay {
             .then_some(self.looked + Timing::REPLAY_INTERVAL)
     }
 
-    /// Sends on what is this host's to carry.
-    pub fn tick(&mut self, now: Duration) -> Vec<Step> {
+    /// Replays what is this host's to carry, in the VLANs that it has [`leased`](crate::gateway::Gateway::leased).
+    pub fn tick(&mut self, now: Duration, leased: &Vids) -> Vec<Step> {
         self.looked = now;
         let delay = self.timing.digest_delay();
         let left = &mut self.left;
@@ -268,7 +268,7 @@ impl Relay {
         for (_, frame) in self.heard.drain(..settled) {
             *left.entry(frame).or_default() += 1;
         }
-        self.vlans.iter_mut().flat_map(|vlan| vlan.settle(now, left)).collect()
+        self.vlans.iter_mut().flat_map(|vlan| vlan.settle(now, left, leased)).collect()
     }
 }
 
@@ -317,11 +317,16 @@ impl Vlan {
         }
     }
 
-    fn settle(&mut self, now: Duration, left: &mut Left) -> Vec<Step> {
+    fn settle(&mut self, now: Duration, left: &mut Left, leased: &Vids) -> Vec<Step> {
         self.waiting.retain(|waiting| now < waiting.since + self.stale);
         let mut steps = Vec::new();
         // Until then the old forwarder may still take from the fabric what is sent there.
         if self.table.role != PassingRole::Holder || !self.runs {
+            return steps;
+        }
+        // So may the next one, once the lease has ended.
+        if !leased.get(&self.table.gateway_bridge).is_some_and(|vids| vids.contains(self.table.vid))
+        {
             return steps;
         }
         for waiting in std::mem::take(&mut self.waiting) {

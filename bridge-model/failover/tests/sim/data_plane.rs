@@ -146,7 +146,7 @@ impl DataPlane {
             Task::TrunkReport(report) => self.probes.take_report(io.own, *report),
             Task::Replay => {
                 self.is_replay_due = false;
-                let steps = self.relay.tick(io.own);
+                let steps = self.relay.tick(io.own, &self.gateway.leased(io.own));
                 self.carry(io, steps);
             }
             Task::Stop => self.is_stopping = true,

@@ -42,7 +42,14 @@ impl Thread {
         }
     }
 
-    pub(super) fn carry(&mut self, steps: Vec<Step>) {
+    pub(super) fn replay(&mut self, now: Duration) {
+        if !self.relay.is_empty() {
+            let steps = self.relay.tick(now, &self.leases.leased());
+            self.carry(steps);
+        }
+    }
+
+    fn carry(&mut self, steps: Vec<Step>) {
         for step in steps {
             let by = self.transmitter.originators.first_mut();
             let sent = match &step {

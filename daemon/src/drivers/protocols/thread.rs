@@ -294,8 +294,7 @@ impl Thread {
             self.lags.tick(now);
             self.act_for_lags(now);
             // A later word may name a frame that a worker still has before it.
-            let steps = self.relay.tick(met);
-            self.carry(steps);
+            self.replay(met);
         }
         if now.saturating_sub(self.expired) >= EXPIRE {
             self.expired = now;

@@ -89,7 +89,8 @@ impl Host {
 
     fn after(&mut self, time: Duration) -> Vec<Step> {
         self.now += time;
-        self.relay.tick(self.now)
+        let PassingTable { gateway_bridge, vid, .. } = table(PassingRole::Holder);
+        self.relay.tick(self.now, &[(gateway_bridge, std::iter::once(vid).collect())].into())
     }
 }
 
@@ -99,6 +100,18 @@ fn new_and_old() -> (Host, Host) {
 
 fn to_fabric(frame: &[u8]) -> Step {
     Step::ToFabric(table(PassingRole::Holder), tagged(frame)[..19].to_vec())
+}
+
+#[test]
+fn nothing_is_replayed_without_the_lease() {
+    let ((mut new, mut old), up) = (new_and_old(), frame(BROADCAST, MACHINE, 1));
+    new.in_bridge(&up);
+    old.in_bridge(&up);
+    new.hears(&mut old);
+    new.becomes(PassingRole::Holder);
+
+    assert_eq!(new.relay.tick(new.now + SETTLED, &Vids::new()), []);
+    assert_eq!(new.after(SETTLED), [to_fabric(&up)]);
 }
 
 #[test]
