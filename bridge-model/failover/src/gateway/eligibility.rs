@@ -119,7 +119,9 @@ impl Gateway {
         // A lost carrier is far more often this host's own trouble than the death of the host at the other end.
         let is_isolated = (is_certain || carrier == Link::Down)
             && self.is_isolated(telling.map(|peer| peer.name), carrier);
-        let steps_back = self.steps_back(now, controller);
+        // While this host reaches other peers, one that it does not reach is the one that is cut off.
+        let cut_off = peers.iter().filter(|peer| !is_lost && !peer.is_up);
+        let steps_back = self.steps_back(now, controller, cut_off.map(|peer| peer.name));
         let is_answered = is_answered && controller == Link::Up;
         let uplink = &mut self.uplink;
         uplink.lost_since = lost_since;
@@ -184,7 +186,12 @@ impl Gateway {
 
     /// Whether this host leaves its segments to another gateway because its controller is down. Gateways that lose a
     /// controller together take turns, the highest number first, so that the last one never stops.
-    fn steps_back(&mut self, now: Duration, controller: Link) -> bool {
+    fn steps_back<'a>(
+        &mut self,
+        now: Duration,
+        controller: Link,
+        cut_off: impl Iterator<Item = &'a Name>,
+    ) -> bool {
         let mut others = BTreeSet::new();
         if let Some(known) = &self.assignments
             && controller == Link::Down
@@ -197,6 +204,9 @@ impl Gateway {
             let parts = self.other_gateways();
             let parts = parts.iter().filter(|part| is_ours(part.1) && self.goes_on(part));
             others.extend(parts.map(|(gateway, _)| *gateway));
+            for name in cut_off {
+                others.retain(|gateway| self.all_hosts.get(gateway) != Some(name));
+            }
         }
         let since = (!others.is_empty()).then(|| self.uplink.replaceable_since.unwrap_or(now));
         self.uplink.replaceable_since = since;
