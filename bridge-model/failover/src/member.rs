@@ -260,6 +260,8 @@ impl Member {
             }
             Order::Committed(assignments) => {
                 self.report(Report::Committed(assignments.clone()));
+                // A fence belongs to one generation, so the same fence in the next is news again.
+                self.note_failed(now, Failed { members: BTreeSet::new(), ..self.failed.clone() });
                 if let Some(assignments) = &assignments {
                     self.tell(now, lease::Event::Committed(Arc::clone(assignments)));
                     if self.is_witness {

@@ -5,7 +5,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::assignment::{Assignment, Incarnation};
+use bridge_model::assignment::{Assignment, Generation, Incarnation};
 use bridge_model::replicated::{self, LogVersion, NodeId, Replicated};
 use cluster_raft::node::Node;
 use cluster_raft::store::Identity;
@@ -100,6 +100,8 @@ struct Told {
     format: Format,
     format_checked: Option<Instant>,
     failed: Failed,
+    /// The generation of `failed`, on a host without heartbeats.
+    failed_in: Option<Generation>,
 }
 
 impl Driver {
@@ -188,9 +190,13 @@ impl Driver {
             self.shared.tell_failed(overview.committed, &overview.failed);
             overview.failed.clone()
         } else {
+            let generation = self.coordinator.generation();
+            if std::mem::replace(&mut self.told.failed_in, generation) != generation {
+                self.told.failed.members.clear();
+            }
             let by_others =
                 |generation| self.shared.failed_by_others(generation, &self.told.failed);
-            self.coordinator.generation().map_or_else(Failed::default, by_others)
+            generation.map_or_else(Failed::default, by_others)
         };
         if failed == self.told.failed {
             return;

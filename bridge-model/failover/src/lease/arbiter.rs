@@ -112,7 +112,11 @@ impl Arbiter {
         // A silence that began in the previous assignment counts on, or each new assignment would prolong an outage.
         let inherited = |member: NodeId, run: Incarnation| {
             let old = before.filter(|old| self.remembers && old.admits(member, run))?;
-            Some(running.get(&Fence { member, generation: old.generation })?.prolonged(interval))
+            // A timer is gone from its expiry until the member is heard again.
+            let expired =
+                DeadTimer { interval: (self.derive)(old.failover).dead_interval, expires: now };
+            let timer = running.get(&Fence { member, generation: old.generation });
+            Some(timer.unwrap_or(&expired).prolonged(interval))
         };
         for assignment in before.into_iter().chain([assignments.current()]) {
             for (&member, &run) in &assignment.members {

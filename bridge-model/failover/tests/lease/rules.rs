@@ -241,6 +241,19 @@ fn a_new_assignment_does_not_postpone_the_fence_on_a_silent_member() {
 }
 
 #[test]
+fn a_fenced_member_that_is_still_silent_is_fenced_in_the_next_assignment_at_once() {
+    let mut arbiter = Member::new(3, 1);
+    arbiter.wait(30 * MS);
+    let next = Assignments::new(first_assignment(2), Some(first_assignment(1)));
+
+    arbiter.event(Event::Committed(Arc::new(next)));
+    arbiter.wait(MS);
+
+    let fence = Fence { member: NodeId(1), generation: Generation(2) };
+    assert!(arbiter.sent.last().unwrap().fences.contains(&fence));
+}
+
+#[test]
 fn an_assignment_is_claimed_also_if_the_workers_run_it_before_it_is_known_to_be_committed() {
     let now = Duration::ZERO;
     let mut node = LeaseMachine::new(now, NodeId(1), Incarnation(1), Timing::of);

@@ -188,7 +188,11 @@ fn judge(world: &mut World) -> Verdict {
 }
 
 /// Seeds that reach a rare order of events. Every run includes them.
-const RARE: [(Class, u64); 11] = [
+const RARE: [(Class, u64); 15] = [
+    (Class::ControllerAndOther, 192),
+    (Class::ControllerAndOther, 282),
+    (Class::ControllerAndOther, 749),
+    (Class::WhileCompiling, 567),
     (Class::WhileCompiling, 14),
     (Class::Process, 887),
     (Class::FlapAfterDrain, 815),

@@ -111,6 +111,7 @@ pub(crate) struct Process {
     contacts: BTreeSet<NodeId>,
     /// What a host without heartbeats has been told by the others.
     hearsay: Failed,
+    hearsay_generation: Generation,
     pub(crate) data_plane: Option<DataPlane>,
 }
 
@@ -131,6 +132,7 @@ impl Process {
             has_begun: false,
             contacts: BTreeSet::new(),
             hearsay: Failed::default(),
+            hearsay_generation: Generation(0),
             data_plane,
         }
     }
@@ -228,6 +230,9 @@ impl Process {
         self.coordinate(io, coordinator::Event::State(state, incarnation));
         if !self.role.may_vote() {
             let generation = self.coordinator.generation().unwrap_or(Generation(0));
+            if std::mem::replace(&mut self.hearsay_generation, generation) != generation {
+                self.hearsay.members.clear();
+            }
             let failed = self.hearsay.as_told(generation, around.gossip.iter());
             if std::mem::replace(&mut self.hearsay, failed.clone()) != failed {
                 self.tell(io, member::Event::Order(Order::Failed(failed)));
