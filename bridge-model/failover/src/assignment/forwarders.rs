@@ -136,7 +136,9 @@ struct Segment<'a>(Vec<Contender<'a>>);
 
 struct Contender<'a> {
     candidate: &'a Candidate,
-    /// It may keep a part that it has: nothing has stopped it, whether it is heard here or not.
+    /// Nothing has stopped it, whether it is heard here or not.
+    works: bool,
+    /// It may keep a part that it has: it works, and is not draining.
     keeps: bool,
     /// It may be given a part that it has not.
     is_eligible: bool,
@@ -156,16 +158,18 @@ impl<'a> Segment<'a> {
             let view = wanted.view.get(&host);
             let is_hindered = view.is_some_and(|view| {
                 let gave_up = view.claimed == old.generation && lost(&view.given_up);
-                view.flags.draining || lost(&view.unusable) || gave_up
+                lost(&view.unusable) || gave_up
             });
             let is_able = |view: &PeerView| {
                 let is_ready = view.flags.ready && !view.flags.draining;
                 view.is_steady && is_ready && !lost(&view.unusable)
             };
             let is_same_run = members.get(&host) == old.members.get(&host);
+            let works = is_same_run && !is_hindered && !wanted.fenced.contains(&host);
             Contender {
                 candidate,
-                keeps: is_same_run && !is_hindered && !wanted.fenced.contains(&host),
+                works,
+                keeps: works && !view.is_some_and(|view| view.flags.draining),
                 is_eligible: view.is_some_and(is_able),
             }
         };
@@ -187,6 +191,7 @@ impl<'a> Segment<'a> {
         let designated = old_holders()
             .find(|host| carries(*host, |one| one.keeps))
             .or_else(|| self.elect(vid, None))
+            .or_else(|| old_holders().find(|host| carries(*host, |one| one.works)))
             .or_else(|| old_holders().find(|host| carries(*host, |_| true)))?;
         // The backup that there was may have been fenced, if it is back.
         let stays = |host: &NodeId| {

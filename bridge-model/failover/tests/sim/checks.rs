@@ -188,7 +188,7 @@ fn judge(world: &mut World) -> Verdict {
 }
 
 /// Seeds that reach a rare order of events. Every run includes them.
-const RARE: [(Class, u64); 15] = [
+const RARE: [(Class, u64); 16] = [
     (Class::ControllerAndOther, 192),
     (Class::ControllerAndOther, 282),
     (Class::ControllerAndOther, 749),
@@ -204,6 +204,7 @@ const RARE: [(Class, u64); 15] = [
     (Class::Three, 279),
     (Class::SilentAndOther, 179),
     (Class::ProbedTwo, 40),
+    (Class::ProbedTwo, 384),
 ];
 
 fn check(class: Class) {
