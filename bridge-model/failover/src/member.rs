@@ -77,6 +77,8 @@ pub enum Action {
 pub enum Report {
     /// The assignments in the log; `None`: there have never been arbiters.
     Committed(Option<Arc<Assignments>>),
+    /// Who had gates that are yet to open. If they open only in the next generation, its assignment no longer tells.
+    Inherited(Generation, Vec<(GateId, Succession)>),
     /// The end of a lease has changed.
     Gate {
         /// The generation that numbers the gate.
@@ -264,6 +266,11 @@ impl Member {
                 self.note_failed(now, Failed { members: BTreeSet::new(), ..self.failed.clone() });
                 if let Some(assignments) = &assignments {
                     self.tell(now, lease::Event::Committed(Arc::clone(assignments)));
+                    let gates =
+                        self.leases.as_ref().map(|leases| leases.inheritance(now, assignments));
+                    if let Some(gates) = gates.filter(|gates| !gates.is_empty()) {
+                        self.report(Report::Inherited(assignments.generation(), gates));
+                    }
                     if self.is_witness {
                         self.tell(now, lease::Event::Applied(assignments.generation()));
                     }

@@ -324,12 +324,17 @@ impl Gateway {
                 let before = self.openings.insert((generation, gate), until).unwrap_or_default();
                 self.set_deadlines();
                 if let Some(succession) = succession {
-                    let last_sign = now.saturating_sub(succession.silence);
-                    self.successions.insert((generation, gate), (succession, last_sign));
+                    self.note_succession(now, (generation, gate), succession);
                 }
                 if left.is_zero() || before > now {
                     return;
                 }
+            }
+            Report::Inherited(generation, gates) => {
+                for (gate, succession) in gates {
+                    self.note_succession(now, (generation, gate), succession);
+                }
+                return;
             }
             Report::Failed(failed) => {
                 self.newly_fenced.extend(failed.members.difference(&self.fenced));

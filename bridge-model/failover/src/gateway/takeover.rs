@@ -34,6 +34,15 @@ impl Takeover {
 }
 
 impl Gateway {
+    pub(super) fn note_succession(
+        &mut self,
+        now: Duration,
+        gate: (Generation, GateId),
+        succession: Succession,
+    ) {
+        self.successions.insert(gate, (succession, now.saturating_sub(succession.silence)));
+    }
+
     /// Every worker runs tables with these leases.
     pub(super) fn record_takeovers(&mut self, now: Duration, leases: &Leases) {
         let generation = leases.assignments.generation();

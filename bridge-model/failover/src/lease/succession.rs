@@ -27,6 +27,23 @@ impl LeaseMachine {
     pub fn succession(&self, now: Duration, gate: GateId) -> Option<Succession> {
         self.holder.succession(now, self.evidence(), gate.index())
     }
+
+    /// The same for each gate of `assignments` that makes this host the DF of VIDs in which it had no part.
+    pub fn inheritance(
+        &self,
+        now: Duration,
+        assignments: &Assignments,
+    ) -> Vec<(GateId, Succession)> {
+        let me = self.holder.me;
+        let is_new = |gate: &Gate| {
+            gate.line.designated == me
+                && gate.was.is_some_and(|was| was.holders().all(|host| host != me))
+        };
+        let succession = |gate| self.holder.planned(now, self.evidence(), assignments, gate);
+        let new =
+            (0..=u16::MAX).map(GateId).zip(assignments.gates()).filter(|(_, gate)| is_new(gate));
+        new.filter_map(|(id, gate)| Some((id, succession(gate)?))).collect()
+    }
 }
 
 impl Holder {

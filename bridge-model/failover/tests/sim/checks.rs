@@ -188,7 +188,7 @@ fn judge(world: &mut World) -> Verdict {
 }
 
 /// Seeds that reach a rare order of events. Every run includes them.
-const RARE: [(Class, u64); 16] = [
+const RARE: [(Class, u64); 17] = [
     (Class::ControllerAndOther, 192),
     (Class::ControllerAndOther, 282),
     (Class::ControllerAndOther, 749),
@@ -196,6 +196,7 @@ const RARE: [(Class, u64); 16] = [
     (Class::WhileCompiling, 14),
     (Class::Process, 887),
     (Class::FlapAfterDrain, 815),
+    (Class::Drills, 126),
     (Class::Drills, 130),
     (Class::Drills, 977),
     (Class::Two, 181),
