@@ -20,7 +20,7 @@ from contextlib import closing
 from . import virtio
 from .gateway import Gateway
 from .guest import Guest
-from .netns import PATIENCE, Lab, LabError, inside, run, wait_until
+from .netns import PATIENCE, Lab, LabError, inside, run, wait_listening, wait_until
 
 VSWITCHD = "/usr/lib/openvswitch-switch-dpdk/ovs-vswitchd-dpdk"
 PORTS = ("client", "server", "source", "sink")
@@ -69,7 +69,7 @@ class OpenVswitch:
         run("ovsdb-tool", "create", database, "/usr/share/openvswitch/vswitch.ovsschema")
         lab.spawn(namespace, "ovsdb-server", database, f"--remote=punix:{lab.path('db.sock')}", "-vconsole:err",
                   env=self._env)
-        wait_until(lambda: os.path.exists(lab.path("db.sock")), PATIENCE)
+        wait_listening(lab.path("db.sock"))
         has_hugepages = re.search(r"HugePages_Free: +[1-9]", pathlib.Path("/proc/meminfo").read_text("ascii"))
         memory = "--in-memory" if has_hugepages else "--legacy-mem --no-huge -m 1024"
         settings = ("dpdk-init=true", f'dpdk-extra="{memory} --no-pci --no-telemetry"', "per-port-memory=true",

@@ -7,7 +7,7 @@ import subprocess
 import time
 
 from .fabric import Leg
-from .netns import PATIENCE, Lab, LabError, run, run_ahead, wait_until
+from .netns import PATIENCE, Lab, LabError, run, run_ahead, wait_listening
 
 ASN = 65000
 
@@ -47,7 +47,7 @@ class Router:
                 "-z", self.folder / "zserv.api", "-i", self.folder / f"{name}.pid", "--log", "stdout",
                 stdout=output, stderr=output)
         run_ahead(self.daemons[name].pid)
-        if not wait_until(vty.exists, PATIENCE):
+        if not wait_listening(vty):
             raise LabError(f"{name} did not start: {log.read_text()[-2000:]}")
 
     def kill(self, name: str) -> None:

@@ -11,7 +11,7 @@ import socket
 import threading
 
 from .fabric import device_mac
-from .netns import PATIENCE, LabError, run, run_ahead, wait_until
+from .netns import PATIENCE, LabError, run, run_ahead, wait_listening, wait_until
 
 _FRR = "/usr/lib/frr"
 FLOOD = "00:00:00:00:00:00"
@@ -74,7 +74,7 @@ class OpenVswitch:
             "/usr/share/openvswitch/vswitch.ovsschema", env=self._environment)
         self._start(lab, "ovsdb-server", f"{self.folder}/conf.db",
                     f"--remote=punix:{self._database}", f"--unixctl={self.folder}/ovsdb.ctl")
-        if not wait_until(lambda: os.path.exists(self._database), PATIENCE):
+        if not wait_listening(self._database):
             raise LabError(f"ovsdb-server did not start: {self.log('ovsdb-server')}")
         self.vsctl("--no-wait", "init")
         self._start(lab, "ovs-vswitchd", f"unix:{self._database}", f"--unixctl={self._control}",
@@ -182,7 +182,7 @@ class Frr:
         with open(f"{self.folder}/{daemon}.out", "ab") as log:
             self._daemons[daemon] = self._lab.spawn(self.namespace, *self._commands[daemon],
                                                     stdout=log, stderr=log)
-        if not wait_until(lambda: os.path.exists(socket_path), 10):
+        if not wait_listening(socket_path):
             with open(f"{self.folder}/{daemon}.out", encoding="utf-8", errors="replace") as log:
                 raise LabError(f"{daemon} did not start: {log.read()[-2000:]}")
 
@@ -194,7 +194,7 @@ class Frr:
     def tell(self, *commands, daemon="bfdd"):
         """Types commands at a daemon's terminal; its answers as one text."""
         with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM) as terminal:
-            terminal.settimeout(5)
+            terminal.settimeout(PATIENCE)
             terminal.connect(f"{self.folder}/{daemon}.vty")
             answers = []
             for command in ("enable", *commands):

@@ -157,6 +157,14 @@ def processes_in(namespace):
     return [int(word) for word in done.stdout.split()]
 
 
+def wait_listening(path: "str | os.PathLike[str]") -> bool:
+    """True as soon as a Unix socket takes connections. Its file is there before that."""
+    def accepts() -> bool:
+        with socket.socket(socket.AF_UNIX, socket.SOCK_STREAM | socket.SOCK_NONBLOCK) as probe:
+            return probe.connect_ex(os.fspath(path)) == 0
+    return bool(wait_until(accepts, PATIENCE))
+
+
 def wait_until(condition, seconds, every=0.02):
     """True as soon as `condition()` is; False when it was not within `seconds`."""
     deadline = time.monotonic() + seconds

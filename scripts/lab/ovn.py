@@ -6,7 +6,7 @@ from pathlib import Path
 
 from .fabric import Leg, join
 from .foreign import OpenVswitch
-from .netns import PATIENCE, Lab, LabError, inside, run, wait_until, write_sysctl
+from .netns import Lab, LabError, inside, run, wait_listening, write_sysctl
 
 
 class Programs:
@@ -36,7 +36,7 @@ class Programs:
         file, socket = self.folder / f"{name}.db", self.folder / f"{name}.sock"
         run("ovsdb-tool", "create", file, schema)
         self.start("ovsdb-server", str(file), f"--remote=punix:{socket}", *options)
-        if not wait_until(socket.exists, PATIENCE):
+        if not wait_listening(socket):
             raise LabError(f"ovsdb-server did not start: {(self.folder / 'ovsdb-server.log').read_text()}")
         return socket
 

@@ -4,7 +4,7 @@ import os
 import subprocess
 
 from .management import PEERS
-from .netns import LabError, run, run_ahead, wait_until
+from .netns import LabError, run, run_ahead, wait_listening
 
 
 class Witness:
@@ -30,7 +30,7 @@ class Witness:
                 self.lab.path(self.name), "--listen", f"{self.address}:{PEERS}", "--socket", self.socket,
                 *self.options, stdin=subprocess.DEVNULL, stdout=output, stderr=output)
         run_ahead(self.process.pid)
-        if not wait_until(lambda: os.path.exists(self.socket), 20):
+        if not wait_listening(self.socket):
             raise LabError("the witness does not start")
 
     def kill(self):

@@ -12,7 +12,7 @@ import yaml
 from .. import numbered
 from ..gateway import Gateway
 from ..management import NETWORK
-from ..netns import PATIENCE, LabError, wait_until
+from ..netns import PATIENCE, LabError, wait_listening
 from ..ovn import Central, Hypervisor, Programs
 from .fabric_pair import STREAM_MACS, FabricPair, guide_blocks
 from .pair import GATEWAYS
@@ -46,7 +46,7 @@ class Vtep(Programs):
 
     def start_both(self) -> None:
         self._database = self.start(*self._command("vtep-db"))
-        wait_until((self.folder / "db.sock").exists, PATIENCE)
+        wait_listening(self.folder / "db.sock")
         self.start_controller()
 
     def start_controller(self) -> None:
