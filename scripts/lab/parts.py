@@ -5,7 +5,7 @@ import resource
 import subprocess
 import tempfile
 import time
-from collections.abc import Callable, Mapping, Sequence
+from collections.abc import Callable, Collection, Mapping, Sequence
 from dataclasses import dataclass
 from typing import IO
 
@@ -51,17 +51,20 @@ def _cpu_ticks() -> tuple[int, int]:
 
 
 def run(report: Report, commands: Mapping[str, Sequence[str]], jobs: int, has_room: Callable[[], bool],
-        hang_seconds: float = HANG_SECONDS) -> None:
+        hang_seconds: float = HANG_SECONDS, *, heavy: Collection[str] = (), heavy_jobs: int = 1) -> None:
     """Starts the commands in their order, up to `jobs` at a time, and adds the output and the counts of each to the report.
 
+    Of the `heavy` ones only `heavy_jobs` run at a time: their load comes too late for `has_room` to see it.
     A command ends its output with the closing line of a `Report`.
     """
-    waiting = list(commands.items())
+    waiting = dict(commands)
     running: list[_Running] = []
     try:
         while waiting or running:
-            if (has_room() or not running) and waiting and len(running) < jobs:
-                running.append(_start(*waiting.pop(0)))
+            takes_heavy = sum(part.name in heavy for part in running) < heavy_jobs
+            name = next((name for name in waiting if takes_heavy or name not in heavy), None)
+            if (has_room() or not running) and name and len(running) < jobs:
+                running.append(_start(name, waiting.pop(name)))
             time.sleep(0.05)
             for part in list(running):
                 cpu = _children_cpu_seconds()

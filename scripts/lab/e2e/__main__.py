@@ -30,8 +30,9 @@ PARTS = {module.__name__.rpartition(".")[2]: module for module in (
 # These start first, so that no long part is left to run alone at the end.
 SLOWEST = ("redundancy_mlag", "redundancy_lease", "redundancy_ring", "redundancy_joined", "redundancy_bundled",
            "redundancy_replaced", "cluster_access", "demo")
+CPUS = len(os.sched_getaffinity(0))
 # Parts wait most of the time.
-JOBS = int(os.environ.get("SLUICE_LAB_JOBS", 3 * len(os.sched_getaffinity(0))))
+JOBS = int(os.environ.get("SLUICE_LAB_JOBS", 3 * CPUS))
 # What `./scripts/soak bridge` runs: each part, with the Debian packages that it needs beyond those of the other parts.
 BRIDGE = {
     "bridge_fragments": (),
@@ -67,6 +68,8 @@ FABRIC = {
 # What `./scripts/bench` runs.
 BENCH = ("redundancy_changes", "evpn_scale")
 PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE, *FABRIC, *BENCH)}
+# These keep half a CPU or more busy once their streams run.
+HEAVY = (*SLOWEST, "redundancy_many", "redundancy_last", "redundancy_guard", "cluster_links", *FABRIC)
 # Only when they are named.
 LONG = ("overlay_matrix", "members", "redundancy_shared", "upgrade", *BRIDGE, *OPERATE, *FABRIC, *BENCH)
 
@@ -84,7 +87,7 @@ def main(names):
         _run(report, names[0])
     else:
         names = names or dict.fromkeys([*SLOWEST, *(name for name in PARTS if name not in LONG)])
-        parts.run(report, {name: _command(name) for name in names}, JOBS, parts.Headroom())
+        parts.run(report, {name: _command(name) for name in names}, JOBS, parts.Headroom(), heavy=HEAVY, heavy_jobs=CPUS)
     return report.close()
 
 

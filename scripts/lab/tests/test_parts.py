@@ -59,6 +59,22 @@ print('1 passed, 0 failed')
 """
         self.assertEqual(run({"a": meets("a", "b"), "b": meets("b", "a")}, hang_seconds=60)[0], (2, 0, 0))
 
+    def test_a_heavy_part_waits_for_another_while_a_light_one_overtakes_it(self):
+        log = self.folder / "log"
+        log.touch()
+
+        def ends_after(own, other):
+            return f"""
+import time
+while {other!r} not in open({str(log)!r}).read():
+    time.sleep(0.01)
+print({own!r}, file=open({str(log)!r}, 'a'))
+print('1 passed, 0 failed')
+"""
+        scripts = {"first": ends_after("first", "light"), "second": ends_after("second", ""), "light": ends_after("light", "")}
+        run(scripts, jobs=3, hang_seconds=60, heavy=("first", "second"))
+        self.assertEqual(log.read_text().split(), ["light", "first", "second"])
+
 
 class LossTest(unittest.TestCase):
     def test_only_a_loss_during_a_stall_is_skipped(self):
