@@ -109,7 +109,7 @@ class Tally:
         self._records.close()
 
     def mark(self):
-        """The number of a tick that is sent after this call. It waits for the recorder, which can be seconds behind."""
+        """The number of a tick that is sent after this call. It waits for the recorder, which may be behind."""
         now = time.time_ns()
         if not wait_until(lambda: self._read() and self._sent[-1] >= now or self._process.poll() is not None, PATIENCE, 0.005):
             raise LabError("the recorder of numbered frames does not catch up")
