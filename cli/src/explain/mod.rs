@@ -3,6 +3,7 @@
 
 mod codes;
 mod fields;
+mod glossary;
 mod markdown;
 mod mistakes;
 mod terms;
@@ -198,9 +199,9 @@ pub(crate) fn find(name: &str) -> Result<Vec<Topic>, Option<String>> {
     let is_meant = |topic: &&Topic| matches(topic, name) || with_keys && is_key(topic);
     let alike: Vec<Topic> = topics.iter().filter(is_meant).cloned().collect();
     if alike.is_empty() {
-        return Err(
+        return glossary::find(name).map(|term| vec![term]).ok_or_else(|| {
             nearest(name, topics.iter().map(|topic| topic.name.as_str())).map(str::to_owned)
-        );
+        });
     }
     Ok(alike)
 }
