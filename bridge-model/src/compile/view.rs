@@ -134,6 +134,9 @@ impl Leases {
 }
 
 impl HostView {
+    /// The most interfaces that a host can have.
+    pub const INTERFACES_MAX: usize = 2048;
+
     /// For a compilation that speaks to no switch. The daemon gives each host its own.
     const DEFAULT_SYSTEM_ID: MacAddr = MacAddr::new([0x02, 0, 0, 0, 0, 1]);
 

@@ -41,7 +41,7 @@ pub use self::vhost::vm_slots;
 pub use rte_rs::SocketAccess;
 
 /// The most interfaces a host may have.
-pub const MAX_INTERFACES: usize = 2048;
+pub const MAX_INTERFACES: usize = bridge_model::compile::HostView::INTERFACES_MAX;
 
 /// How many of them may be [ethdevs](Kind::is_ethdev): what Debian's DPDK is built for (`RTE_MAX_ETHPORTS`).
 pub const MAX_ETHDEVS: usize = 32;

@@ -10,13 +10,12 @@ use std::sync::Arc;
 
 use super::span::{Span, carriers};
 use super::{Problem, Warning};
-use crate::compile::Numbering;
+use crate::compile::{HostView, Numbering};
 use crate::topology::{Index, Kind, Topology, VlanSet};
 use crate::types::{MemberId, Name, SharedMap};
 
-/// A node file has at most this many interfaces, so further access ports of a host wait and take no
-/// room. For the same reason no host can reach the limits on ports and LAGs.
-pub(super) const ACCESS_PORTS_MAX: usize = 32;
+/// Further access ports of a host cannot have an interface, so they wait and take no room.
+pub(super) const ACCESS_PORTS_MAX: usize = HostView::INTERFACES_MAX;
 /// A peer's number has 15 bits in the data plane.
 const PEERS_MAX: usize = 0x7fff;
 

@@ -16,7 +16,7 @@ fn excesses(site: &Topology) -> Vec<String> {
     over.map(|warning| format!("{}: {}", warning.object, warning.problem)).collect()
 }
 
-/// Whether host `b`, with the interfaces `e0` to `e31`, compiles the site.
+/// Whether host `b`, with the interfaces `e0` to `e2047`, compiles the site.
 fn compiles_on_b(site: &Topology, numbering: &mut Numbering) -> bool {
     let interface = |index| InterfaceView {
         name: name(&format!("e{index}")),
@@ -24,7 +24,7 @@ fn compiles_on_b(site: &Topology, numbering: &mut Numbering) -> bool {
         mac: MacAddr::ZERO,
         link: Link::Up,
     };
-    let view = HostView::new(name("b"), (0..ACCESS_PORTS_MAX).map(interface).collect());
+    let view = HostView::new(name("b"), (0..HostView::INTERFACES_MAX).map(interface).collect());
     compile(site, &view, numbering).is_ok()
 }
 
@@ -100,6 +100,29 @@ tunnels: [{name: far, zone: dc, remote: 192.0.2.9, bridges: [web]}]
             site.vlan_links.insert(key.clone(), VlanLink { key, bridge: name("web"), join: true });
         }
         site
+    };
+    let message =
+        "4096 ports, VLAN links and tunnel peers in bridges/web: a host carries at most 4095";
+    check(site_of, 4095, message);
+}
+
+#[test]
+fn every_access_port_that_can_have_an_interface_is_counted() {
+    const PORTS: usize = 2000;
+    let site_of = |count: usize| {
+        let (mut ports, mut links) = (String::new(), String::new());
+        for n in 1..=PORTS {
+            write!(ports, "{{name: p{n}, bridge: web, host: b, interface: e{n}}},").unwrap();
+        }
+        for vid in 1..=count - PORTS {
+            write!(links, "{{gatewayBridge: gw, vid: {vid}, bridge: web, join: true}},").unwrap();
+        }
+        let text = format!(
+            "hosts: [{{name: b}}]\nbridges: [{{name: web}}]\ngatewayBridges: [{{name: gw}}]\n\
+             trunks: [{{name: t, gatewayBridge: gw, host: b, interface: e0}}]\n\
+             accessPorts: [{ports}]\nvlanLinks: [{links}]"
+        );
+        parse("test", &text).unwrap()
     };
     let message =
         "4096 ports, VLAN links and tunnel peers in bridges/web: a host carries at most 4095";
