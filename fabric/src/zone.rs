@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use bridge_model::topology::{ControlPlane, Host, IpFamily, Topology, TunnelZone};
+use bridge_model::topology::{ControlPlane, Host, Topology, TunnelZone};
 use bridge_model::types::Name;
 
 use crate::{Bridge, Link, Site};
@@ -32,10 +32,7 @@ impl Zone {
         };
         let mut zones = topology.tunnel_zones.values().filter(is_controlled);
         let (zone, host) = (zones.next()?, topology.hosts.get(host)?);
-        let own_vtep = match host.anycast_vtep.as_ref().map(IpFamily::of).or(zone.family) {
-            Some(family) => host.vtep.get(family)?,
-            None => host.vtep.addresses().next()?,
-        };
+        let own_vtep = zone.controlled_vtep(host)?;
         let links = host
             .underlay
             .iter()

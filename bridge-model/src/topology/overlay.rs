@@ -328,6 +328,14 @@ impl TunnelZone {
     /// The UDP ports of BFD (RFC 5881, RFC 5883), at which VXLAN cannot be expected.
     pub const BFD_PORTS: [u16; 2] = [3784, 4784];
 
+    /// The address of its own that `host` gives the zone's controller.
+    pub fn controlled_vtep(&self, host: &Host) -> Option<IpAddr> {
+        match host.anycast_vtep.as_ref().map(IpFamily::of).or(self.family) {
+            Some(family) => host.vtep.get(family),
+            None => host.vtep.addresses().next(),
+        }
+    }
+
     /// Whether VXLAN can use a UDP port.
     pub fn is_vxlan_port(port: u16) -> bool {
         port != 0 && !Self::BFD_PORTS.contains(&port)

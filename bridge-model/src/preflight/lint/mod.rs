@@ -17,7 +17,7 @@ pub use capacity::{Excess, Limit};
 pub use findings::Findings;
 pub use report::{Line, SHOWN_PER_PROBLEM};
 pub use rules::unused_seeds;
-pub use warning::{Problem, Warning};
+pub use warning::{Misfit, Problem, Warning};
 
 use self::capacity::Loads;
 use self::rules::{Check, Rules};

@@ -1,10 +1,11 @@
 //! The rules, each for one object.
 
 use super::capacity::{self, Loads};
-use super::{Problem, Warning};
+use super::{Misfit, Problem, Warning};
 use crate::lacp::Mode;
 use crate::topology::{
-    ControlPlane, Index, Kind, LinkKey, MacPolicy, ObjectRef, Topology, TrunkPort, VlanSet,
+    ControlPlane, Index, Kind, LinkKey, MacPolicy, ObjectRef, Topology, TrunkPort, TunnelZone,
+    VlanSet,
 };
 use crate::types::Name;
 
@@ -26,7 +27,9 @@ pub(super) enum Check {
     TrunkMacs(Name),
     Split(Name),
     Underlay(Name),
+    Controller(Name),
     Zone(Name),
+    ZonePort(Name),
     Tunnel(Name),
     NativeEgress(Name),
     LagFallback(Name),
@@ -41,7 +44,7 @@ impl Check {
     /// The checks of an object that has a name.
     pub(super) fn all_of(kind: Kind, name: &Name) -> impl Iterator<Item = Self> {
         let checks: &[fn(Name) -> Self] = match kind {
-            Kind::Host => &[Self::Load, Self::Peers, Self::Underlay],
+            Kind::Host => &[Self::Load, Self::Peers, Self::Underlay, Self::Controller],
             Kind::Bridge => &[Self::BridgeUse, Self::Split, Self::Seeds],
             Kind::GatewayBridge => &[Self::Gateway],
             Kind::Lag => &[Self::LagFallback],
@@ -53,7 +56,7 @@ impl Check {
                 Self::NativeEgress,
             ],
             Kind::AccessPort => &[Self::PortBinding, Self::PortMacs],
-            Kind::TunnelZone => &[Self::Zone],
+            Kind::TunnelZone => &[Self::Zone, Self::ZonePort],
             Kind::Tunnel => &[Self::Tunnel],
             Kind::VlanLink | Kind::StaticMac | Kind::Failover => &[],
         };
@@ -63,7 +66,10 @@ impl Check {
     fn object(&self) -> ObjectRef {
         let (kind, name) = match self {
             Self::Link(key) => return ObjectRef::new(Kind::VlanLink, key),
-            Self::Load(name) | Self::Peers(name) | Self::Underlay(name) => (Kind::Host, name),
+            Self::Load(name)
+            | Self::Peers(name)
+            | Self::Underlay(name)
+            | Self::Controller(name) => (Kind::Host, name),
             Self::Members(name) | Self::BridgeUse(name) | Self::Split(name) | Self::Seeds(name) => {
                 (Kind::Bridge, name)
             }
@@ -75,7 +81,7 @@ impl Check {
             | Self::TrunkMacs(name)
             | Self::NativeEgress(name) => (Kind::Trunk, name),
             Self::PortBinding(name) | Self::PortMacs(name) => (Kind::AccessPort, name),
-            Self::Zone(name) => (Kind::TunnelZone, name),
+            Self::Zone(name) | Self::ZonePort(name) => (Kind::TunnelZone, name),
             Self::Tunnel(name) => (Kind::Tunnel, name),
         };
         ObjectRef::new(kind, name)
@@ -142,6 +148,12 @@ impl Rules<'_> {
                 (is_in_zone && site.hosts.get(name)?.underlay.is_empty())
                     .then_some(Problem::NoUnderlay)
             }
+            Check::Controller(host) => self.controller(host),
+            Check::ZonePort(name) => {
+                let TunnelZone { control_plane, udp_port, .. } = *site.tunnel_zones.get(name)?;
+                (control_plane == ControlPlane::Ovsdb && udp_port != TunnelZone::VXLAN_PORT)
+                    .then_some(Problem::OvnPort(udp_port))
+            }
             Check::Zone(name) => match site.tunnel_zones.get(name)?.hosts.len() {
                 0 => Some(Problem::ZoneEmpty),
                 1 if site.tunnel_zones[name].control_plane != ControlPlane::None => None,
@@ -172,6 +184,23 @@ impl Rules<'_> {
 
     fn trunks(&self, gateway: &Name) -> impl Iterator<Item = &TrunkPort> {
         self.index.trunks_of_gateway(gateway).map(|name| &self.site.trunks[name])
+    }
+
+    /// Why a host cannot work with the controller of one of its zones.
+    fn controller(&self, name: &Name) -> Option<Problem> {
+        let host = self.site.hosts.get(name)?;
+        let zones = self.index.zones_of_host(name).map(|zone| &self.site.tunnel_zones[zone]);
+        let mut controlled = zones.filter(|zone| zone.control_plane != ControlPlane::None);
+        let zone = controlled.next()?;
+        let misfit = match zone.control_plane {
+            _ if controlled.next().is_some() => Misfit::SecondController,
+            ControlPlane::Ovsdb if host.anycast_vtep.is_some() => Misfit::Anycast,
+            ControlPlane::Ovsdb | ControlPlane::Evpn if zone.controlled_vtep(host)?.is_ipv6() => {
+                Misfit::Ipv6
+            }
+            _ => return None,
+        };
+        Some(Problem::Controller(zone.name.clone(), misfit))
     }
 
     /// Whether a controller can add tunnels to a bridge.

@@ -105,7 +105,8 @@ impl<'a> Search<'a> {
         let mut moved = BTreeSet::new();
         for (name, old, new) in before.tunnel_zones.diff(&site.tunnel_zones) {
             moved.extend(&hosts(old) ^ &hosts(new));
-            if old.map(|zone| zone.control_plane) != new.map(|zone| zone.control_plane) {
+            let control = |zone: &TunnelZone| (zone.control_plane, zone.family);
+            if old.map(control) != new.map(control) {
                 moved.extend(hosts(new));
             }
             zones.insert(name);

@@ -74,6 +74,37 @@ vlanLinks: [{{gatewayBridge: gw, vid: 10, bridge: web}}]"
 }
 
 #[test]
+fn what_a_controller_cannot_use_is_named() {
+    let site = |host: &str, zone: &str| {
+        let text = format!(
+            "hosts:
+- {{name: a, vtep: [192.0.2.1, '2001:db8::1'], {host}
+   underlay: [{{interface: up, addresses: [192.0.2.1/24, '2001:db8::1/64']}}]}}
+tunnelZones: [{{name: dc, kind: vxlan, hosts: [a], controlPlane: {zone}}}]"
+        );
+        parse("test", &text).unwrap()
+    };
+    let misfit = |misfit| Some(Problem::Controller("dc".parse().unwrap(), misfit));
+    let anycast = "anycastVtep: 203.0.113.1,";
+    let second = "api}, {name: edge, kind: vxlan, hosts: [a], controlPlane: api";
+    let mut lint = Lint::default();
+    for (host, zone, expected) in [
+        ("", "ovsdb", None),
+        ("", "ovsdb, ipVersion: ipv6", misfit(Misfit::Ipv6)),
+        ("", "ovsdb, udpPort: 8472", Some(Problem::OvnPort(8472))),
+        (anycast, "ovsdb", misfit(Misfit::Anycast)),
+        (anycast, "evpn, udpPort: 8472", None),
+        ("", "evpn, ipVersion: ipv6", misfit(Misfit::Ipv6)),
+        ("", second, misfit(Misfit::SecondController)),
+        ("", "api, ipVersion: ipv6", None),
+    ] {
+        lint = lint.follow(&site(host, zone));
+        let found: Vec<_> = lint.warnings.iter().map(|warning| warning.problem.clone()).collect();
+        assert_eq!(found, expected.as_slice(), "{host} {zone}");
+    }
+}
+
+#[test]
 fn a_bridge_with_one_way_in_has_none_out() {
     let document =
         SOUND.replace("accessPorts: [{name: p1, bridge: web, host: gw-a, interface: vm1}]", "");

@@ -62,12 +62,28 @@ pub enum Problem {
     NoCommonZone(Name, Name),
     #[error("it is in a tunnel zone, but has no underlay link to send on")]
     NoUnderlay,
+    #[error("the controller of tunnelZones/{0} {1}")]
+    Controller(Name, Misfit),
+    #[error("it has UDP port {0}, but OVN sends VXLAN only to port 4789")]
+    OvnPort(u16),
     #[error("it has no host")]
     ZoneEmpty,
     #[error("it has only one host and no external VTEP")]
     ZoneOfOne,
     #[error("it carries no bridge")]
     TunnelUnused,
+}
+
+/// Why a host and its controller do not fit.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, thiserror::Error)]
+#[expect(missing_docs, reason = "the message says what each is")]
+pub enum Misfit {
+    #[error("is the only one that it follows, though another of its zones has a `controlPlane`")]
+    SecondController,
+    #[error("is OVN, which cannot use an `anycastVtep`")]
+    Anycast,
+    #[error("cannot use an IPv6 VTEP")]
+    Ipv6,
 }
 
 impl Problem {
@@ -97,6 +113,8 @@ impl Problem {
             Self::NoVni(..) => "have ports on several hosts, but no `vni`",
             Self::NoCommonZone(..) => "have ports on hosts that share no tunnel zone",
             Self::NoUnderlay => "are in a tunnel zone without an underlay link",
+            Self::Controller(..) => "do not fit their controller",
+            Self::OvnPort(_) => "have a UDP port that OVN cannot use",
             Self::ZoneEmpty => "have no host",
             Self::ZoneOfOne => "have only one host",
             Self::TunnelUnused => "carry no bridge",
@@ -154,6 +172,12 @@ impl Warning {
             Problem::NoVni(..) => "set `vni` on the bridge",
             Problem::NoCommonZone(..) => "add both hosts to one of `tunnelZones`",
             Problem::NoUnderlay => "set `underlay`",
+            Problem::Controller(_, Misfit::SecondController) => "take it out of one of the zones",
+            Problem::Controller(_, Misfit::Anycast) => "remove `anycastVtep`",
+            Problem::Controller(_, Misfit::Ipv6) => {
+                "give it IPv4 VTEP addresses, and the zone `ipVersion: ipv4`"
+            }
+            Problem::OvnPort(_) => "remove `udpPort`",
             Problem::ZoneEmpty | Problem::ZoneOfOne => "add hosts to the zone, or remove it",
             Problem::TunnelUnused => "add `bridges`, or remove the tunnel",
         };
