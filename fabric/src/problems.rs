@@ -5,6 +5,7 @@ use std::net::{IpAddr, Ipv4Addr};
 use std::time::Duration;
 
 use bridge_model::catalog::condition::Reason;
+use bridge_model::topology::ControlPlane;
 use bridge_model::types::{MacAddr, Vni};
 
 use crate::{Fabric, Health, limits};
@@ -49,6 +50,11 @@ impl Fabric {
                 Reason::FabricVniUnknown,
                 unknown.map(|vnis| format!("no bridge on this host has VNI {vnis}")),
             ),
+            (
+                Reason::FabricNoPeers,
+                summary(self.without_peers(), ", ")
+                    .map(|vnis| format!("no external VTEP has {vnis}")),
+            ),
             (Reason::FabricMacDuplicate, summary(duplicates, "; ")),
             (Reason::FabricLimit, summary(self.exceeded(), "; ")),
         ];
@@ -61,14 +67,27 @@ impl Fabric {
             self.site.bridges.values().filter_map(|bridge| bridge.vni).collect();
         let first_from = move |raw| {
             let from = Vni::new(raw).ok()?;
-            let of_peer =
-                self.peers((from, IpAddr::V4(Ipv4Addr::UNSPECIFIED))..).next().map(|(vni, _)| vni);
+            let of_peer = self.first_vni_with_peers(from);
             let of_mac =
                 self.macs.remote.range((from, MacAddr::ZERO)..).next().map(|((vni, _), _)| *vni);
             of_peer.into_iter().chain(of_mac).min()
         };
         std::iter::successors(first_from(1), move |vni| first_from(vni.get() + 1))
             .filter(move |vni| !known.contains(vni))
+    }
+
+    /// FRR hands over only the VNIs that the host has, so with EVPN this is the only sign of a wrong one.
+    fn without_peers(&self) -> impl Iterator<Item = String> {
+        let applies = self.zone.source == ControlPlane::Evpn && matches!(self.health(), Health::Up);
+        applies.then_some(&self.site.bridges).into_iter().flatten().filter_map(|(name, bridge)| {
+            let vni = bridge.vni?;
+            (self.first_vni_with_peers(vni) != Some(vni))
+                .then(|| format!("VNI {vni} of bridges/{name}"))
+        })
+    }
+
+    fn first_vni_with_peers(&self, from: Vni) -> Option<Vni> {
+        self.peers((from, IpAddr::V4(Ipv4Addr::UNSPECIFIED))..).next().map(|(vni, _)| vni)
     }
 
     fn exceeded(&self) -> impl Iterator<Item = String> {

@@ -86,7 +86,11 @@ struct Host {
 
 impl Host {
     fn new(updates: impl IntoIterator<Item = Update>) -> Self {
-        let site = Arc::new(site::parse("site.yaml", SITE).unwrap());
+        Self::of(SITE, updates)
+    }
+
+    fn of(site: &str, updates: impl IntoIterator<Item = Update>) -> Self {
+        let site = Arc::new(site::parse("site.yaml", site).unwrap());
         let mut fabric = Fabric::new(Zone::of(&site, &"a".parse().unwrap(), |_| None).unwrap());
         fabric.begin_session();
         fabric.note_scanned();
@@ -181,6 +185,20 @@ fn a_vni_is_used_once_a_bridge_has_it_and_not_while_it_is_disputed() {
     );
     host.tell(choose(1));
     assert_eq!(state(&host), (0, vec![Reason::ControllerProblem, Reason::FabricVniUnknown]));
+}
+
+#[test]
+fn an_evpn_bridge_that_only_sluice_hosts_have_is_reported_while_bgp_is_up() {
+    let alone = || Host::of(&SITE.replace("api", "evpn"), [peer(2)]);
+    let mut host = alone();
+    let message = "no external VTEP has VNI 1 of bridges/web".to_owned();
+    assert_eq!(host.fabric.conditions(Duration::ZERO), [(Reason::FabricNoPeers, message)]);
+    host.tell([peer(9)]);
+    assert_eq!(host.reasons(0), []);
+
+    let mut host = alone();
+    host.fabric.end_session("gone");
+    assert!(!host.reasons(0).contains(&Reason::FabricNoPeers));
 }
 
 #[test]

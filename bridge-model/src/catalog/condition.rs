@@ -405,6 +405,10 @@ conditions! {
         meaning: "A LAG is up without an LACP partner: it is static, or has fallen back to one link.",
         effect: "Nothing verifies that the links end in one port channel. A LAG that has fallen back has the bandwidth of one link.",
         remedy: "Nothing for a static LAG, or while a server boots. Otherwise turn on LACP at the other end.";
+    FabricNoPeers = "FABRIC_NO_PEERS", Info,
+        meaning: "No external VTEP advertises a bridge's VNI by EVPN.",
+        effect: "The bridge exchanges no frames with the fabric. That is normal while no hypervisor has the network.",
+        remedy: "If one has it, compare the bridge's `vni` with the route targets (`RT:AS:VNI`) in `vtysh -c 'show bgp l2vpn evpn route type multicast'`.";
     AdminDown = "ADMIN_DOWN", Info,
         meaning: "A port, or the bridge or gateway bridge that it belongs to, is administratively down.",
         effect: "The port carries no traffic, as configured.",

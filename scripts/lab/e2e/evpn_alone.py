@@ -89,6 +89,9 @@ class Scene:
     def is_advertised(self) -> bool:
         return any(numbered.address(_LOCAL) in route for route in self.gobgp.routes(_VTEP))
 
+    def lacks_peers(self) -> bool:
+        return "FABRIC_NO_PEERS" in self.gateway.said("status")
+
     def start(self) -> None:
         self.shell(f"ip link add theirs type vxlan id {VNI} dstport 4789")
         self.gateway.start(json.dumps(_SITE))
@@ -99,6 +102,7 @@ class Scene:
         self.shell("ip link delete theirs")
         self.frr.configure(self.gateway.cli("fabric", "frr", "--asn", "65001", "--external", "--neighbor", "tap0").stdout)
         wait_up(self.gateway)
+        expect(self.report, "a VNI that no peer has is a condition", self.lacks_peers, True)
         addresses = self.shell("ip address show group 21324")
         self.report.check("the mirror's devices have no addresses", "slbr" in addresses and "inet" not in addresses, addresses)
 
@@ -117,6 +121,7 @@ class Scene:
             self.route(f"add macadv {single} {address} etag 0 label {VNI}", second)
         expect(report, "MACs arrive, one behind two leaves, none of an unknown VNI",
                lambda: remote_macs(gateway), {single: [second], multihomed: _LEAVES})
+        expect(report, "the VNI has peers now", self.lacks_peers, False)
         expect(report, "unknown unicast goes to both peers, by a link-local next hop", lambda: self.sent_to(99), _LEAVES)
         expect(report, "a MAC that has never sent a frame is not flooded", lambda: self.sent_to(_SINGLE), [second])
         expect(report, "MAC/IP routes feed suppression",
