@@ -291,7 +291,7 @@ conditions! {
         meaning: "Probes between two trunks of a gateway bridge are lost, and the evidence does not show which trunk is at fault.",
         effect: "No VLAN is moved. The VLANs of either trunk may be cut off from all or part of the physical network.",
         remedy: "Check both switch ports, the path between them, and that the switches flood 03:53:4c:50:52:42. To move the VLANs off a trunk, set `admin: down` on it.",
-        details: "In a quiet network, a broadcast from an end host usually decides. It does not for a trunk that forwards no VLAN and only fails to receive. See docs/ops/trunk-probes.md.";
+        details: "In a quiet network, a broadcast from an end host usually shows which trunk is at fault, unless that trunk forwards no VLAN and can still send. See docs/ops/trunk-probes.md.";
     VlanMissing = "VLAN_MISSING", Warning,
         meaning: "Probes pass between two trunks in some VLANs, but not in those that the message names.",
         effect: "Such a VLAN is cut off while the trunk that lacks it is its forwarder, now or after a fail-over. It is not moved.",

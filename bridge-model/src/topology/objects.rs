@@ -263,6 +263,7 @@ site_keys! {
         /// What carries it; `None` is a trunk that is not cabled yet.
         attachment: Option<Attachment> = None => ATTACHMENT;
         /// The VIDs that it carries; frames of others are dropped as vlan_unknown.
+        /// In transit, the default also has a native VLAN that leaves untagged.
         allowed: Option<VlanSet> = None => Key::optional("allowed", VIDS)
             .unset("every VID that has a VLAN link").api(&["allowed", "allowedNone"]);
         /// The VID that untagged frames belong to; without it they are dropped as untagged_on_trunk.

@@ -79,7 +79,7 @@ site_keys! {
         /// Name of the host: the `name` of its node file.
         name: Name => Key::new("name", NAME).identity();
         /// The host's VTEP addresses, to which other hosts send tunnel packets. Each is an address of
-        /// an underlay link, or one that the fabric routes to this host.
+        /// an underlay link, or one that the underlay routes to this host.
         vtep: Vtep = Vtep::default() => Key::new("vtep", VTEP);
         /// A second VTEP address, which redundant gateways share so that external VTEPs see them as
         /// one. The underlay has to route it to each of them.
