@@ -219,7 +219,6 @@ impl<'a> Blame<'a> {
             let [first, ..] = members else { continue };
             let cause = first_if_all(members.iter().map(|member| match member.why {
                 WhyNot::LinkDown => self.interface(&member.interface),
-                WhyNot::Held(Hold::Minority) => self.minority(),
                 WhyNot::Held(Hold::UplinkLost) => {
                     self.underlay().or_else(|| peers.iter().find_map(|peer| self.tunnel(peer)))
                 }

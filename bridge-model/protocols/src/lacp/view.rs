@@ -46,8 +46,6 @@ pub enum Hold {
     Starting,
     /// The host is about to leave.
     Draining,
-    /// The host is not with the majority of the cluster.
-    Minority,
     /// The host has no underlay path to the other hosts.
     UplinkLost,
     /// Most ports of the LAG on other hosts have another partner.
@@ -60,7 +58,6 @@ impl Hold {
         match self {
             Self::Starting => "this host is not ready to forward yet",
             Self::Draining => "this host is being drained",
-            Self::Minority => "this host cannot reach a majority of the cluster",
             Self::UplinkLost => "this host has lost its underlay path or its controller",
             Self::PartnerElsewhere => "the other hosts of the LAG have a different LACP partner",
         }

@@ -95,7 +95,7 @@ const fn member_state(member: &MemberView) -> &'static str {
         Some(WhyNot::OtherPartner { .. } | WhyNot::Held(Hold::PartnerElsewhere)) => "other_partner",
         Some(WhyNot::OwnSystem) => "looped_back",
         Some(WhyNot::TooFewLinks { .. }) => "too_few_links",
-        Some(WhyNot::Held(Hold::Starting | Hold::Minority | Hold::UplinkLost)) => "held",
+        Some(WhyNot::Held(Hold::Starting | Hold::UplinkLost)) => "held",
         Some(
             WhyNot::NotHeard | WhyNot::Joining | WhyNot::NotMatched | WhyNot::PartnerNotInSync,
         ) => "negotiating",

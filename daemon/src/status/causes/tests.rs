@@ -162,13 +162,8 @@ fn a_dead_peer_is_one_finding() {
 
 #[test]
 fn a_lost_majority_is_one_finding() {
-    let case = Case::new().silent(&["gw-b", "w1"]).out("eth2", WhyNot::Held(Hold::Minority));
-    let rest = [
-        "MEMBER_SILENT members/gw-b",
-        "MEMBER_SILENT members/w1",
-        "LAG_MEMBER_OUT lags/bond",
-        "LINK_DOWN trunks/t2",
-    ];
+    let case = Case::new().silent(&["gw-b", "w1"]);
+    let rest = ["MEMBER_SILENT members/gw-b", "MEMBER_SILENT members/w1"];
     for first in [
         &["NO_LEADER host", "LEASE_LOST host"][..],
         &["STORE_UNAVAILABLE host", "LEASE_LOST host"],

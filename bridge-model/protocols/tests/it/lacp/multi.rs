@@ -42,9 +42,9 @@ fn case_32_a_switch_takes_two_hosts_for_one_partner() {
 }
 
 #[test]
-fn case_36_a_host_in_the_minority_leaves_and_the_other_stays() {
+fn case_36_an_isolated_host_leaves_and_the_other_stays() {
     let mut world = fabric();
-    world.hold(0, Some(Hold::Minority));
+    world.hold(0, Some(Hold::UplinkLost));
     let took = world.until(S, |world| world.open(2) == [1]);
     assert!(took <= 2 * MS, "{took:?}");
     world.run(100 * S);

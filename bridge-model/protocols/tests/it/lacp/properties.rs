@@ -164,7 +164,7 @@ proptest! {
             let now = bench.now;
             let partner = Partner { about: (state & 1 != 0).then_some(state), ..Partner::new(state & 2) };
             let member = id(member);
-            let hold = (state & 1 != 0).then_some(Hold::Minority);
+            let hold = (state & 1 != 0).then_some(Hold::UplinkLost);
             let event = match kind {
                 0 => Event::Link { member, link: if hold.is_some() { Link::Up } else { Link::Down } },
                 1 => Event::HoldHost(hold),

@@ -39,7 +39,7 @@ fn case_27_without_a_partner_one_link_works_alone_until_there_is_one() {
 fn case_27_a_host_that_is_held_does_not_fall_back() {
     let mut bench = lonely();
     assert_eq!(bench.station.open(), [0]);
-    bench.event(Event::HoldHost(Some(Hold::Minority)));
+    bench.event(Event::HoldHost(Some(Hold::UplinkLost)));
     assert_eq!(bench.station.open(), []);
     bench.event(Event::HoldHost(None));
     assert_eq!(bench.station.open(), [0]);
@@ -141,7 +141,7 @@ fn case_29_our_own_system_at_the_other_end_is_a_cable_that_leads_back() {
 
 #[test]
 fn case_36_a_host_that_is_held_back_clears_sync_and_keeps_its_identity() {
-    for hold in [Hold::Starting, Hold::Draining, Hold::Minority, Hold::UplinkLost] {
+    for hold in [Hold::Starting, Hold::Draining, Hold::UplinkLost] {
         let mut bench = working(2);
         let before = bench.station.last_actor(0);
         bench.event(Event::HoldHost(Some(hold)));
