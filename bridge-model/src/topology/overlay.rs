@@ -109,7 +109,7 @@ site_keys! {
         /// The host's own addresses on the link, IPv4 or IPv6. Addresses in their subnets are reached
         /// without a router.
         addresses: Vec<IpNet> => Key::new("addresses", LINK_ADDRESSES);
-        /// An interface of the node file, of kind `tap`, that leads to the kernel of the host. All
+        /// An interface of the node file, usually a `tap`, that leads to the kernel of the host. All
         /// traffic on the link except tunnel packets and the peers' BFD goes to the kernel, and what
         /// the kernel sends goes out on the link. The kernel then owns the addresses, so that SSH or a
         /// routing daemon can share them.
