@@ -24,7 +24,7 @@ const PRIVATE: &[[&str; 3]] = &[
     ["mistakes that are printed", "bridge-model/src/site/error.rs", "SHOWN_MAX"],
     ["text repeated", "bridge-model/text/src/lib.rs", "QUOTE_CHARS_MAX"],
     ["text repeated", "bridge-model/text/src/excerpt.rs", "WINDOW_CHARS"],
-    ["interfaces", "pmd-config/src/node/mod.rs", "MAX_INTERFACES"],
+    ["interfaces", "bridge-model/src/compile/view.rs", "INTERFACES_MAX"],
     ["of these, DPDK ports", "pmd-config/src/node/mod.rs", "MAX_ETHDEVS"],
     ["workers", "pmd-config/src/plan/cores.rs", "MAX_WORKERS"],
     ["tunnel peers", "fwd/src/image/build.rs", "MAX_PEERS"],
