@@ -136,6 +136,8 @@ impl Leases {
 impl HostView {
     /// The most interfaces that a host can have.
     pub const INTERFACES_MAX: usize = 2048;
+    /// The most LAGs that carry a trunk of one host.
+    pub const LAGS_MAX: usize = 256;
 
     /// For a compilation that speaks to no switch. The daemon gives each host its own.
     const DEFAULT_SYSTEM_ID: MacAddr = MacAddr::new([0x02, 0, 0, 0, 0, 1]);

@@ -1,6 +1,6 @@
 //! One place that a learning domain can send to, in 16 octets.
 
-use bridge_model::compile::{Redirect, TUNNEL_GROUP};
+use bridge_model::compile::{HostView, Redirect, TUNNEL_GROUP};
 use bridge_model::types::{InterfaceId, SegmentId, Tpid, VlanId, Vni};
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, has_tag_at};
 use wire::tunnel::{Mark, VXLAN_FLAG_VNI};
@@ -35,6 +35,7 @@ const RETIRED: u16 = u16::MAX;
 const PEER: u16 = 0x8000;
 /// From here to there they are those of aggregations.
 const LAG: u16 = PEER - 0x100;
+const _: () = assert!(MemberImage::MAX_LAGS == HostView::LAGS_MAX);
 
 impl MemberImage {
     /// Numbers of interfaces that can be sent to.

@@ -11,7 +11,7 @@ use std::sync::Arc;
 use super::span::{Span, carriers};
 use super::{Problem, Warning};
 use crate::compile::{HostView, Numbering};
-use crate::topology::{Index, Kind, Topology, VlanSet};
+use crate::topology::{Index, Kind, Lag, Topology, VlanSet};
 use crate::types::{MemberId, Name, SharedMap};
 
 /// Further access ports of a host cannot have an interface, so they wait and take no room.
@@ -32,6 +32,8 @@ pub enum Limit {
     BridgeMembers(Name),
     /// Hosts and foreign endpoints that it has tunnels to.
     Peers,
+    /// LAGs whose trunk is administratively up.
+    Lags,
 }
 
 impl Limit {
@@ -44,6 +46,7 @@ impl Limit {
             Self::Bridges => Numbering::BRIDGES_MAX.into(),
             Self::BridgeMembers(_) => MemberId::MAX.0.into(),
             Self::Peers => PEERS_MAX,
+            Self::Lags => HostView::LAGS_MAX,
         }
     }
 
@@ -60,6 +63,7 @@ impl Limit {
             }
             Self::BridgeMembers(_) => "split the bridge",
             Self::Peers => "split its tunnel zones",
+            Self::Lags => "move LAGs to another host",
         }
     }
 }
@@ -86,6 +90,7 @@ impl fmt::Display for Excess {
                 write!(f, "ports, VLAN links and tunnel peers in bridges/{bridge}")?;
             }
             Limit::Peers => f.write_str("tunnel peers")?,
+            Limit::Lags => f.write_str("LAGs")?,
         }
         write!(f, ": a host carries at most {}", self.limit.max())
     }
@@ -110,15 +115,22 @@ pub(super) fn of_peers(site: &Topology, index: &Index, host: &Name) -> Option<Pr
     exceeded(Limit::Peers, index.zones_of_host(host).map(others).sum())
 }
 
-/// The learning domains of all hosts.
+/// The learning domains and LAGs of all hosts.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Loads {
     /// Of the hosts that have a bridge.
     by_host: SharedMap<Name, Load>,
     /// What each bridge adds to them.
     by_bridge: SharedMap<Name, Arc<BTreeSet<(Name, Class)>>>,
-    /// Transit VLANs by host.
-    transit: Arc<BTreeMap<Name, usize>>,
+    /// Of the hosts that have a LAG or a transit VLAN.
+    of_trunks: Arc<BTreeMap<Name, TrunkLoad>>,
+}
+
+/// What the trunks of one host take.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+struct TrunkLoad {
+    transit_vlans: usize,
+    lags: usize,
 }
 
 /// The bridges of one host.
@@ -172,30 +184,38 @@ impl Loads {
         changed
     }
 
-    /// Returns the hosts that have or had transit VLANs.
-    pub(super) fn count_transit(&mut self, site: &Topology) -> Vec<Name> {
-        let mut transit = BTreeMap::new();
+    /// Returns the hosts that have or had LAGs or transit VLANs.
+    pub(super) fn count_trunks(&mut self, site: &Topology) -> Vec<Name> {
+        let mut loads: BTreeMap<Name, TrunkLoad> = BTreeMap::new();
         for gateway in site.gateway_bridges.values().filter(|gateway| gateway.transits()) {
             for (host, trunks) in carriers(site, &gateway.name) {
                 let mut vids = VlanSet::default();
                 for trunk in trunks {
                     vids.add(&site.carried_vids(trunk));
                 }
-                *transit.entry(host.clone()).or_default() += vids.len();
+                loads.entry(host.clone()).or_default().transit_vlans += vids.len();
             }
         }
-        let old = std::mem::replace(&mut self.transit, Arc::new(transit));
-        old.keys().chain(self.transit.keys()).cloned().collect()
+        let up = site.trunks.values().filter(|trunk| {
+            let gateway = site.gateway_bridges.get(&trunk.gateway_bridge);
+            trunk.admin.is_up() && gateway.is_some_and(|gateway| gateway.admin.is_up())
+        });
+        for host in up.filter_map(|trunk| site.lag_of_trunk(trunk)).flat_map(Lag::hosts) {
+            loads.entry(host.clone()).or_default().lags += 1;
+        }
+        let old = std::mem::replace(&mut self.of_trunks, Arc::new(loads));
+        old.keys().chain(self.of_trunks.keys()).cloned().collect()
     }
 
     pub(super) fn problems(&self, host: &Name) -> impl Iterator<Item = Problem> {
         let (transparent, others) = self.by_host.get(host).map_or((0, 0), |load| {
             (load.transparent.len(), load.linked + load.with_ports_only.min(ACCESS_PORTS_MAX))
         });
-        let others = others + self.transit.get(host).unwrap_or(&0);
+        let trunks = self.of_trunks.get(host).copied().unwrap_or_default();
         exceeded(Limit::TransparentBridges, transparent)
             .into_iter()
-            .chain(exceeded(Limit::Bridges, others))
+            .chain(exceeded(Limit::Bridges, others + trunks.transit_vlans))
+            .chain(exceeded(Limit::Lags, trunks.lags))
     }
 
     /// The hosts that have room for their transparent bridges before and after a change, but not for both

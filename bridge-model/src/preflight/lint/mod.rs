@@ -62,7 +62,7 @@ impl Lint {
     #[must_use]
     pub fn follow(&self, site: &Topology) -> Self {
         let index = &*site.index();
-        let Stale { mut checks, bridges, has_transit } = Stale::between(&self.site, site, index);
+        let Stale { mut checks, bridges, has_trunks } = Stale::between(&self.site, site, index);
         let Self { mut loads, mut warnings, mut hints, .. } = self.clone();
         let mut spans = Spans::new(site, index);
         for bridge in bridges {
@@ -71,8 +71,8 @@ impl Lint {
             warnings.set(Check::Members(bridge.clone()), capacity::of_members(bridge, &span));
             warnings.set(Check::Split(bridge.clone()), span.split().into_iter().collect());
         }
-        if has_transit {
-            checks.extend(loads.count_transit(site).into_iter().map(Check::Load));
+        if has_trunks {
+            checks.extend(loads.count_trunks(site).into_iter().map(Check::Load));
         }
         let rules = Rules { site, index, loads: &loads };
         for check in checks {

@@ -11,8 +11,8 @@ pub(super) struct Stale<'a> {
     pub(super) checks: BTreeSet<Check>,
     /// Their spans may differ.
     pub(super) bridges: BTreeSet<&'a Name>,
-    /// The transit VLANs of some host may differ.
-    pub(super) has_transit: bool,
+    /// The LAGs or transit VLANs of some host may differ.
+    pub(super) has_trunks: bool,
 }
 
 impl<'a> Stale<'a> {
@@ -62,7 +62,7 @@ impl<'a> Search<'a> {
         }
         for link in versions(&before.vlan_links, &site.vlan_links) {
             let gateway = site.gateway_bridges.get(&link.key.gateway_bridge);
-            self.stale.has_transit |= gateway.is_some_and(GatewayBridge::transits);
+            self.stale.has_trunks |= gateway.is_some_and(GatewayBridge::transits);
             self.stale.checks.insert(Check::Link(link.key.clone()));
             self.stale.bridges.insert(&link.bridge);
             self.trunks_of.insert(&link.key.gateway_bridge);
@@ -147,7 +147,7 @@ impl<'a> Search<'a> {
         }
         self.stale.add(Kind::Lag, lags);
         for &gateway in &self.gateways {
-            self.stale.has_transit = true;
+            self.stale.has_trunks = true;
             self.stale.add(Kind::GatewayBridge, [gateway]);
             for link in site.links_of(gateway) {
                 self.stale.checks.insert(Check::Link(link.key.clone()));

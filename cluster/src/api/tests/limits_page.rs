@@ -25,6 +25,7 @@ const PRIVATE: &[[&str; 3]] = &[
     ["text repeated", "bridge-model/text/src/lib.rs", "QUOTE_CHARS_MAX"],
     ["text repeated", "bridge-model/text/src/excerpt.rs", "WINDOW_CHARS"],
     ["interfaces", "bridge-model/src/compile/view.rs", "INTERFACES_MAX"],
+    ["LAGs", "bridge-model/src/compile/view.rs", "LAGS_MAX"],
     ["of these, DPDK ports", "pmd-config/src/node/mod.rs", "MAX_ETHDEVS"],
     ["workers", "pmd-config/src/plan/cores.rs", "MAX_WORKERS"],
     ["tunnel peers", "fwd/src/image/build.rs", "MAX_PEERS"],

@@ -130,6 +130,29 @@ fn every_access_port_that_can_have_an_interface_is_counted() {
 }
 
 #[test]
+fn a_lag_counts_while_its_trunk_is_up() {
+    let site_with = |first: &str| {
+        let (mut lags, mut trunks) = (String::new(), String::new());
+        for n in 0..=HostView::LAGS_MAX {
+            let admin = if n == 0 { first } else { "up" };
+            let members = format!("{{host: b, interface: e{n}}}, {{host: b, interface: f{n}}}");
+            write!(lags, "{{name: l{n}, members: [{members}]}},").unwrap();
+            write!(trunks, "{{name: t{n}, gatewayBridge: gw, lag: l{n}, admin: {admin}}},")
+                .unwrap();
+        }
+        let head = "hosts: [{name: b}]\ngatewayBridges: [{name: gw}]";
+        parse("test", &format!("{head}\nlags: [{lags}]\ntrunks: [{trunks}]")).unwrap()
+    };
+    let (full, over) = (site_with("down"), site_with("up"));
+
+    assert_eq!(excesses(&full), [""; 0]);
+    assert_eq!(excesses(&over), ["hosts/b: it cannot run 257 LAGs: a host carries at most 256"]);
+    let lint = Lint::of(&full);
+    assert_eq!(lint.follow(&over).worsened(&lint).len(), 1);
+    assert!(lint.follow(&over).follow(&full) == lint);
+}
+
+#[test]
 fn peers_are_the_other_hosts_and_the_foreign_endpoints_of_a_hosts_zones() {
     let text = "
 hosts: [{name: a, vtep: 192.0.2.1}, {name: b, vtep: 192.0.2.2}]
