@@ -35,6 +35,20 @@ impl Key {
         }
     }
 
+    /// The name in a value, which may have its kind before it, as `sluice` prints objects.
+    fn bare(self, value: &str) -> Option<&str> {
+        let Some((collection, name)) = value.split_once('/') else { return Some(value) };
+        let key = match Kind::from_collection(collection)? {
+            Kind::Bridge => Self::Bridge,
+            Kind::GatewayBridge => Self::GatewayBridge,
+            Kind::Host => Self::Host,
+            Kind::AccessPort | Kind::Trunk | Kind::Tunnel => Self::Port,
+            Kind::TunnelZone => Self::Zone,
+            _ => return None,
+        };
+        (key == self).then_some(name)
+    }
+
     const fn word(self) -> &'static str {
         match self {
             Self::Bridge => "bridge",
@@ -77,7 +91,7 @@ impl Filter {
         let read = |term: &str| {
             let (word, value) = term.split_once('=')?;
             let key = *Key::all_of(kind).iter().find(|key| key.word() == word.trim())?;
-            let value: Name = value.trim().parse().ok()?;
+            let value: Name = key.bare(value.trim())?.parse().ok()?;
             (key != Key::Vni || vni(&value).is_some()).then_some((key, value))
         };
         let mut terms: Vec<(Key, Name)> = Vec::new();
@@ -157,5 +171,17 @@ impl fmt::Display for Filter {
         let terms: Vec<_> =
             self.0.iter().map(|(key, value)| format!("{}={value}", key.word())).collect();
         f.write_str(&terms.join(","))
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_name_may_have_its_own_kind_before_it() {
+        let parse = |text| Filter::parse(Kind::AccessPort, text).map(|filter| filter.to_string());
+        assert_eq!(parse("bridge=bridges/web,host=hosts/a").unwrap(), "bridge=web,host=a");
+        parse("host=bridges/web").unwrap_err();
     }
 }
