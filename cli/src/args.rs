@@ -26,7 +26,7 @@ use std::ffi::OsString;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bridge_model::text::{BareNumber, is_keyword, parse_duration, parse_number};
+use bridge_model::text::{BareNumber, Shortened, is_keyword, parse_duration, parse_number};
 use bridge_model::types::VlanId;
 use clap::error::{ContextKind, ContextValue};
 use clap::{Args, CommandFactory as _, FromArgMatches as _, Parser, Subcommand};
@@ -225,7 +225,8 @@ pub(crate) fn parse(
     arguments: impl IntoIterator<Item = OsString>,
 ) -> Result<Arguments, clap::Error> {
     let mut command = ignoring_case(Arguments::command());
-    let matches = command.try_get_matches_from_mut(arguments).map_err(with_synonym)?;
+    let matches =
+        command.try_get_matches_from_mut(arguments).map_err(with_synonym).map_err(shortened)?;
     Arguments::from_arg_matches(&matches).map_err(|error| error.format(&mut command))
 }
 
@@ -246,6 +247,21 @@ fn with_synonym(mut error: clap::Error) -> clap::Error {
     };
     let suggested = ContextValue::Strings(vec![meant.to_owned()]);
     error.insert(ContextKind::SuggestedSubcommand, suggested);
+    error
+}
+
+/// Cuts and escapes the input that an error repeats.
+fn shortened(mut error: clap::Error) -> clap::Error {
+    for kind in [ContextKind::InvalidValue, ContextKind::InvalidArg, ContextKind::InvalidSubcommand]
+    {
+        let Some(ContextValue::String(given)) = error.get(kind) else { continue };
+        let shown = Shortened(given).to_string();
+        if shown != *given {
+            error.insert(kind, ContextValue::String(shown));
+            // A tip may repeat it as well.
+            error.remove(ContextKind::Suggested);
+        }
+    }
     error
 }
 

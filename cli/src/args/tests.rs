@@ -204,3 +204,12 @@ fn values_are_read_in_their_usual_spellings() {
         assert_eq!(read(typed), read(clean));
     }
 }
+
+#[test]
+fn an_error_repeats_only_the_beginning_of_a_long_argument() {
+    for line in ["sluice @", "sluice get --@", "sluice get bridges -l @", "sluice status -o @"] {
+        let arguments = line.replace('@', &"x".repeat(40_000));
+        let error = parse(arguments.split(' ').map(OsString::from)).unwrap_err().to_string();
+        assert!(error.len() < 1000 && error.contains("xx... (4000"), "{line}: {error}");
+    }
+}

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 
 use bridge_model::replicated::Object;
 use bridge_model::site::{self, SiteErrors};
-use bridge_model::text::Quoted;
+use bridge_model::text::{Quoted, Shortened};
 use bridge_model::topology::Kind;
 use serde_json::{Map, Value, json};
 
@@ -122,6 +122,7 @@ pub(super) fn object(
 
 /// What is wrong with the keys of the object that is called `name`.
 pub(super) fn mistakes(name: &str, errors: &SiteErrors) -> Failure {
+    let name = Shortened(name);
     let lines = errors.iter().map(|error| format!("{name}: {}\n  {}", error.message, error.help));
     Failure::Site(lines.collect::<Vec<_>>().join("\n"))
 }

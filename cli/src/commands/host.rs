@@ -69,6 +69,11 @@ impl Daemon {
         let output = self.run(arguments)?;
         let code = output.status.code();
         if output.stdout.trim_ascii().is_empty() {
+            if code == Some(Exit::Invalid.code().into()) {
+                return Err(Failure::Site(
+                    "the configuration has mistakes; they are listed above".to_owned(),
+                ));
+            }
             return Err(Failure::DaemonRefused { daemon: self.0.clone(), code });
         }
         let value = serde_json::from_slice(&output.stdout).map_err(|why| self.unreadable(&why))?;

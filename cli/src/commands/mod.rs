@@ -158,7 +158,11 @@ impl Document {
         }
         if octets.len() as u64 > DOCUMENT_OCTETS_MAX {
             let limit = crate::output::octets(DOCUMENT_OCTETS_MAX);
-            let text = format!("{} is longer than {limit}: not a site document", path.display());
+            let text = format!(
+                "{} is longer than {limit}, the limit for a site document\n  \
+                 check that it is the right file, or apply it in parts",
+                path.display()
+            );
             return Err(Failure::Site(text));
         }
         let name =

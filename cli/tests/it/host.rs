@@ -76,7 +76,7 @@ fn the_node_file_is_handed_on() {
 
     assert_eq!(outcome.code, 5);
     assert!(outcome.stderr.contains("--check-host -o json --config /etc/other.toml"));
-    let end = "exited with code 5\n  its own message is above\n";
+    let end = "the configuration has mistakes; they are listed above\n";
     assert!(outcome.stderr.ends_with(end), "{}", outcome.stderr);
 }
 

@@ -18,14 +18,14 @@ use crate::startup::exit::{Ending, Exit};
 /// The node file is not there, cannot be read, or says something wrong.
 pub fn read(path: &Path) -> Result<Configured, Ending> {
     let text = read_text(path).map_err(|error| {
-        let exit = match error.kind() {
-            io::ErrorKind::NotFound => Exit::NotFound,
-            io::ErrorKind::PermissionDenied => Exit::Denied,
-            io::ErrorKind::InvalidData => Exit::Invalid,
-            _ => Exit::Error,
+        let (exit, remedy) = match error.kind() {
+            io::ErrorKind::NotFound => (Exit::NotFound, "name it with --config"),
+            io::ErrorKind::PermissionDenied => (Exit::Denied, "check its owner and mode"),
+            io::ErrorKind::InvalidData => (Exit::Invalid, "check that it is the right file"),
+            _ => (Exit::Error, "name it with --config"),
         };
         let path = path.display();
-        let message = format!("{path}: cannot read the node file: {error}; name it with --config");
+        let message = format!("{path}: cannot read the node file: {error}; {remedy}");
         Ending { exit, message }
     })?;
     let node = NodeText::parse(&path.display().to_string(), text)

@@ -154,7 +154,7 @@ fn path_mtus(site: &SiteView, list: &mut Vec<Condition>) {
     }
     let (Some(most), Some(least)) = (ports.values().max(), bridges.values().min()) else { return };
     let message = format!(
-        "port {} accepts packets of up to {most} bytes, but the tunnels of {} carry only {least}; the \
+        "port {} can take packets of up to {most} bytes, but the tunnels of {} carry only {least}; the \
          underlay needs an MTU of {}",
         first_of(&ports),
         first_of(&bridges),

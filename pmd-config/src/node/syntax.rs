@@ -8,12 +8,16 @@ use super::reader::Reader;
 const EXAMINED: usize = 100;
 /// A longer value is not repeated in the help.
 const LONGEST_VALUE: usize = 120;
+/// The library's limit for nesting.
+const DEPTH_MAX: usize = 80;
 
 /// Adds the library's `errors` about `text` to `reader`.
 pub(super) fn report(reader: &Reader<'_>, text: &str, errors: &[toml::de::Error]) {
     let mut last = None;
+    let (deep_key, too_deep) =
+        (deep_key(text), format!("values are nested more than {DEPTH_MAX} deep"));
     for (number, error) in errors.iter().enumerate() {
-        let span = error.span().unwrap_or(0..0);
+        let span = error.span().or_else(|| deep_key.clone()).unwrap_or(0..0);
         // The library takes `tap` for a misspelt `true`, and a PCI address for a time of day.
         if number < EXAMINED
             && let Some(value) = bare_text(text, span.start)
@@ -26,12 +30,25 @@ pub(super) fn report(reader: &Reader<'_>, text: &str, errors: &[toml::de::Error]
         }
         let message = match error.message() {
             // The library's words for its limit do not say what it is.
-            message if message.contains("recursion") => "values are nested more than 80 deep",
+            message if message.contains("recursion") => too_deep.as_str(),
             message => message,
         };
         let help = "the file is TOML: sections in brackets, and lines of key = value";
         reader.error(span, message, help);
     }
+}
+
+/// The first dotted key with too many parts, for which the library names no place.
+fn deep_key(text: &str) -> Option<Range<usize>> {
+    let mut start = 0;
+    for line in text.split_inclusive('\n') {
+        let key = line.split(['=', '#']).next()?.trim_end();
+        if key.matches('.').count() >= DEPTH_MAX {
+            return Some(start..start + key.len());
+        }
+        start += line.len();
+    }
+    None
 }
 
 /// The value that the byte `at` belongs to, if it is text without quotes.

@@ -85,9 +85,12 @@ pub(super) fn refuse_too_many(section: &Fields<'_, '_>, interfaces: &[Interface]
     });
     let Some(Interface { name, .. }) = too_many else { return };
     let message = format!(
-        "interfaces.{name}: the vhost-user interfaces need {} sockets, and DPDK serves at most {VHOST_SLOTS}",
-        vm_slots(interfaces)
+        "interfaces.{name}: with it the vhost-user interfaces need {taken} sockets, and DPDK serves at most {VHOST_SLOTS}"
     );
-    let help = "remove some, or write role = \"client\": a client needs one socket, a server two";
+    let help = if interfaces.iter().any(|interface| slots_of(interface) > 1) {
+        "remove some, or write role = \"client\": a client needs one socket, a server two"
+    } else {
+        "remove some"
+    };
     section.error(section.key_span(name.as_str()), message, help);
 }

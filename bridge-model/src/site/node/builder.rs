@@ -22,7 +22,7 @@ const ITEMS_MAX: usize = 1_000_000;
 /// The text that all aliases together stand for.
 const ALIASED_MIB_MAX: usize = 32;
 /// The same as YAML allows for a key without `?`.
-const KEY_BYTES_MAX: usize = 1024;
+pub(super) const KEY_BYTES_MAX: usize = 1024;
 
 type Built<T> = Result<T, Box<SiteError>>;
 type Entry = (Place, String, Node);
@@ -268,10 +268,7 @@ fn is_standard_tag(tag: &Tag, name: &str) -> bool {
 fn key(node: Node) -> Built<Key> {
     match node.value {
         Value::Scalar(key) if key.len() <= KEY_BYTES_MAX => Ok(Key::Named(node.place, key)),
-        Value::Scalar(key) => {
-            let message = format!("key {} is longer than {KEY_BYTES_MAX} bytes", Shortened(&key));
-            Err(over_limit(&node.place, message, "look for a missing quote or colon"))
-        }
+        Value::Scalar(key) => Err(key_too_long(&node.place, &key)),
         other => {
             let message = format!("expected a key, found {}", other.what());
             let help = "write `key: value`; if this is a template's {{ ... }}, render it first";
@@ -293,6 +290,11 @@ fn binary(place: &Place, encoded: &str) -> Built<String> {
 pub(super) fn too_deep(place: &Place) -> Box<SiteError> {
     let message = format!("lists and mappings are nested more than {DEPTH_MAX} deep");
     over_limit(place, message, "look for brackets that are never closed")
+}
+
+pub(super) fn key_too_long(place: &Place, key: &str) -> Box<SiteError> {
+    let message = format!("key {} is longer than {KEY_BYTES_MAX} bytes", Shortened(key));
+    over_limit(place, message, "look for a missing quote or colon")
 }
 
 fn over_limit(place: &Place, message: String, help: &str) -> Box<SiteError> {

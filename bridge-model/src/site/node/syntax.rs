@@ -15,6 +15,9 @@ pub(super) fn explain(text: &str, failure: &ScanError) -> Box<SiteError> {
     if let Some(stray) = find_stray(text, place.line) {
         return stray;
     }
+    if let Some(key) = long_key(text, &place) {
+        return builder::key_too_long(&place, key);
+    }
     let help = match failure.kind() {
         ErrorKind::RecursionLimitExceeded => return builder::too_deep(&place),
         ErrorKind::UnknownAnchor => "define the anchor (&name) earlier in the same document",
@@ -28,6 +31,15 @@ pub(super) fn explain(text: &str, failure: &ScanError) -> Box<SiteError> {
         }
     };
     error(&place, failure.info(), help)
+}
+
+/// The key of a block mapping that `place` lies in, if it is so long that the parser took it for a value.
+fn long_key<'t>(text: &'t str, place: &Place) -> Option<&'t str> {
+    let start = text.get(..place.span.start)?.rfind('\n').map_or(0, |at| at + 1);
+    let (head, _) = text[start..].lines().next()?.split_once(':')?;
+    let key = head.trim_start_matches([' ', '-']);
+    let is_key = place.span.start <= start + head.len() && !key.starts_with(['[', '{']);
+    (is_key && key.len() > builder::KEY_BYTES_MAX).then_some(key)
 }
 
 /// What people paste into a file and YAML takes for text, so that it fails only further on, or not at all.

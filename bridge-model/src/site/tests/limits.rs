@@ -72,6 +72,7 @@ fn each_limit_of_a_document_is_named() {
         writeln!(chain, "a{level}: &a{level} [{alias}]").unwrap();
     }
     let aliased = format!("a: &a [{}]\nb: [{}]", "x".repeat(100_000), "*a,".repeat(900));
+    let key = "k".repeat(10_240);
     let table = [
         ("[".repeat(100_000), "nested more than 64 deep"),
         ("{\"a\":".repeat(100_000), "nested more than 64 deep"),
@@ -80,6 +81,9 @@ fn each_limit_of_a_document_is_named() {
         (bomb, "more than 4000000 values"),
         (format!("[{}]", "1,".repeat(1_000_001)), "more than 1000000 items"),
         (aliased, "more than 32 MiB of text"),
+        (format!("{key}: 1"), "longer than 1024 bytes"),
+        (format!("bridges:\n- name: a\n  {key}: 1"), "longer than 1024 bytes"),
+        (format!("{{{key}: 1}}"), "longer than 1024 bytes"),
     ];
     for (text, limit) in table {
         let shown = refused(&text);

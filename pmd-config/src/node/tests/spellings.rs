@@ -52,6 +52,7 @@ fn errors_are_bounded_and_escaped() {
         (format!("name = '{huge}'\n{huge} = 1"), "... (100000 bytes)"),
         ("#".repeat(NodeFile::MAX_BYTES + 1), "at most 1024 KiB"),
         (format!("a = {}", "[".repeat(100_000)), "nested more than 80 deep"),
+        (format!("name = 'a'\n{}a = 1", "a.".repeat(800)), ":2:1: values are nested"),
         ("\"k\\u001b[31m\\n\" = 1 # \u{202e}".to_owned(), r"k\u{1b}[31m\n"),
     ] {
         let shown = errors(&text).to_string();

@@ -71,11 +71,14 @@ fn a_host_has_1020_clients_or_510_servers_and_not_one_more() {
             text
         })
     };
-    for (role, most, needed) in [("client", 1020, 1021), ("server", 510, 1022)] {
+    let or_client = ", or write role = \"client\": a client needs one socket, a server two";
+    for (role, most, needed, other) in
+        [("client", 1020, 1021, ""), ("server", 510, 1022, or_client)]
+    {
         assert_eq!(good(&file(role, most)).interfaces.len(), most);
         let expected = format!(
-            "{}:1 interfaces.v{most}: the vhost-user interfaces need {needed} sockets, and DPDK serves at \
-             most 1020; remove some, or write role = \"client\": a client needs one socket, a server two",
+            "{}:1 interfaces.v{most}: with it the vhost-user interfaces need {needed} sockets, and DPDK serves at \
+             most 1020; remove some{other}",
             most + 2
         );
         refused(&file(role, most + 1), &[&expected]);
