@@ -92,7 +92,7 @@ conditions! {
         remedy: "Report it with the output of `sluice drops -o json` and `sluice status -o json`.";
     SiteRefused = "SITE_REFUSED", Error,
         meaning: "The site file has mistakes or cannot be compiled, so it was not loaded.",
-        effect: "The gateway keeps its previous configuration. After a restart it reads that configuration from the cluster's store.",
+        effect: "The file has no effect. The gateway takes its configuration from the cluster's store, also after a restart.",
         remedy: "Correct the site file (`sluice check -f FILE` shows the mistakes) and load it with `systemctl reload sluiced` (SIGHUP), or delete it to have it written again from the cluster's store.";
     NodeFileRefused = "NODE_FILE_REFUSED", Error,
         meaning: "A reload did not apply the node file: it has mistakes, looks empty or cut off, exceeds a limit, or lacks an interface that the site uses.",
@@ -105,7 +105,7 @@ conditions! {
         details: "sluiced does not write to the file while it is damaged. See docs/ops/interfaces.md.";
     RevisionRefused = "REVISION_REFUSED", Error,
         meaning: "The cluster has committed a revision that cannot run on this host.",
-        effect: "This host runs an older revision; other hosts may run the newer one.",
+        effect: "This host runs an older revision, or none if the message says so; other hosts may run the newer one.",
         remedy: "Change what the message names, or roll back: `sluice rollback REVISION`.",
         details: "The revision is valid for the site and for the member that checked it, but this host lacks something that it needs. The condition clears when a later revision runs here.";
     StoreUnavailable = "STORE_UNAVAILABLE", Error,

@@ -66,6 +66,11 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
     /// reason to refuse (`SITE_FILE_CHANGED`).
     async fn check(&self, site: Arc<Topology>, overwrites: bool) -> Result<Vec<String>, Failure>;
 
+    /// Whether this host can run the site of a snapshot as it is now. A backup is not held to checks that came later.
+    async fn check_restored(&self, site: Arc<Topology>) -> Result<(), Failure> {
+        self.check(site, true).await.map(drop)
+    }
+
     /// The text that a site was written as: it becomes the site file, with its comments, if the site in
     /// force turns out to be this one.
     fn offer_text(&self, site: &Topology, text: String);

@@ -1,7 +1,7 @@
 //! What a change means for the site as a whole, and so for other hosts.
 
 use bridge_model::preflight::lint::Line;
-use bridge_model::topology::{Kind, ObjectRef, Topology};
+use bridge_model::topology::Topology;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
 
@@ -11,16 +11,15 @@ use crate::state::Shared;
 /// warnings and hints of `sluice check`, and the members that do not follow changes at present.
 ///
 /// # Errors
-/// The change takes another host over a limit.
+/// The change takes a host over a limit.
 pub(super) fn notes(
     shared: &Shared,
     site: &Topology,
     mut notes: Vec<String>,
 ) -> Result<Vec<String>, Failure> {
     let (before, after) = shared.lint.of_change(&shared.site().topology, site);
-    // This host's compiler has accepted it, and knows which interfaces exist.
-    let here = ObjectRef::new(Kind::Host, &shared.host.name);
-    if let Some(warning) = after.worsened(&before).iter().find(|warning| warning.object != here) {
+    // Also for this host: its compiler does not count the ports that wait for an interface.
+    if let Some(warning) = after.worsened(&before).first() {
         return Err(Failure::new(ErrorReason::LimitExceeded, Line::from(warning).to_string()));
     }
     // A note of the compiler begins with the name of its object.

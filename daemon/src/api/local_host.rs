@@ -96,6 +96,10 @@ impl LocalHost for Local {
         change_notes::notes(&self.shared, &site, notes)
     }
 
+    async fn check_restored(&self, site: Arc<Topology>) -> Result<(), Failure> {
+        self.control.check(site, true).await.map(drop)
+    }
+
     fn offer_text(&self, site: &Topology, text: String) {
         let running = Arc::clone(&self.shared.site().topology);
         if *running == *site {

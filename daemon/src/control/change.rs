@@ -74,7 +74,11 @@ impl Control {
             }
             let job = Job { site, view: &self.view, epoch: self.publisher.next_epoch() };
             let prepared = self.compiler.revision(job).inspect_err(|failure| {
-                let refused = Some((revision, failure.message.clone()));
+                let mut why = failure.message.clone();
+                if *running.topology == Topology::default() {
+                    why.push_str("; until then the host forwards nothing");
+                }
+                let refused = Some((revision, why));
                 let before =
                     std::mem::replace(&mut self.shared.observed.lock().refused, refused.clone());
                 if before != refused {

@@ -4,8 +4,8 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::compile::{InterfaceView, Link};
-use bridge_model::types::InterfaceId;
+use bridge_model::compile::{InterfaceView, Link, Note};
+use bridge_model::types::{InterfaceId, MacAddr, Name};
 use fwd_worker::{PortPlan, Roster};
 use pmd_config::hotplug::{Action, Lane, Request, Slots, Verdict, admit};
 use pmd_config::node;
@@ -14,6 +14,7 @@ use proto::v1::ErrorReason;
 use rte_rs::LinkState;
 
 use super::Control;
+use super::compiler::Job;
 use super::handle::{AbsentInterface, InterfaceChanges, Reply};
 use crate::drivers::devices::{DeviceThreads, NotOpened, Opened, Opener, Outcome};
 use crate::drivers::nic_link;
@@ -97,7 +98,7 @@ impl Hotplug {
     }
 
     /// What would change, if this host can have these interfaces.
-    pub(super) fn check(&self, wanted: &[node::Interface]) -> Result<InterfaceChanges, Failure> {
+    fn check(&self, wanted: &[node::Interface]) -> Result<InterfaceChanges, Failure> {
         let difference = self.slots.difference(wanted);
         admit(&self.opener.runtime.plan, wanted, &difference)
             .map_err(|refusal| Failure::new(ErrorReason::LimitExceeded, refusal.to_string()))?;
@@ -118,14 +119,44 @@ impl Hotplug {
     }
 }
 
+/// Stands in for an interface that is not open yet. No limit depends on its MTU or MAC.
+fn assumed_up(name: &Name) -> InterfaceView {
+    InterfaceView { name: name.clone(), mtu: 1500, mac: MacAddr::ZERO, link: Link::Up }
+}
+
 impl Control {
+    /// What would change, if this host can have these interfaces and the ports that wait for them.
+    pub(super) fn check_interfaces(
+        &mut self,
+        wanted: &[node::Interface],
+    ) -> Result<InterfaceChanges, Failure> {
+        let (changes, site) = (self.hotplug.check(wanted)?, self.shared.site());
+        let awaited = site.notes.iter().find_map(|note| match note {
+            Note::Waiting { interface, .. } if changes.added.contains(interface) => Some(interface),
+            _ => None,
+        });
+        if let Some(awaited) = awaited {
+            let mut view = self.view.clone();
+            view.interfaces.retain(|one| !changes.removed.contains(&one.name));
+            view.interfaces.extend(changes.added.iter().map(assumed_up));
+            let job = Job { site: &site.topology, view: &view, epoch: self.publisher.next_epoch() };
+            self.compiler.check(job).map_err(|Failure { reason, message, .. }| {
+                Failure::new(
+                    reason,
+                    format!("the site cannot run with interface {awaited}: {message}"),
+                )
+            })?;
+        }
+        Ok(changes)
+    }
+
     pub(super) fn set_interfaces(
         &mut self,
         now: Duration,
         wanted: &[node::Interface],
         reply: Reply<InterfaceChanges>,
     ) {
-        let changes = match self.hotplug.check(wanted) {
+        let changes = match self.check_interfaces(wanted) {
             Ok(changes) => changes,
             Err(failure) => {
                 let _ = reply.send(Err(failure));

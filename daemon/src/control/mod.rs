@@ -239,7 +239,7 @@ impl Control {
                 }
             }
             Command::CheckInterfaces(wanted, reply) => {
-                let _ = reply.send(self.hotplug.check(&wanted));
+                let _ = reply.send(self.check_interfaces(&wanted));
             }
             Command::SetInterfaces(wanted, reply) => self.set_interfaces(now, &wanted, reply),
             Command::Key(cluster, key) => {

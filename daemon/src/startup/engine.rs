@@ -355,7 +355,7 @@ fn assemble(
         dpdk_log: DpdkLog::new(runtime.eal.clone()),
         store: store.clone(),
         // What somebody has written is not ours to replace.
-        fingerprint: loaded.fingerprint.filter(|_| loaded.revision.is_some()),
+        fingerprint: loaded.copy,
         view,
         numbering,
         slots,

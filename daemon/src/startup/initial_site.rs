@@ -21,6 +21,8 @@ pub struct Loaded {
     pub topology: Topology,
     /// Of the file, unless it is missing or refused.
     pub fingerprint: Option<Fingerprint>,
+    /// Of the file if it is a copy of a revision, even a refused one: replacing it loses no edit.
+    pub copy: Option<Fingerprint>,
     /// The revision that the file is a copy of; `None` if it is not a copy.
     pub revision: Option<Revision>,
     /// How the file relates to the site that the start begins with.
@@ -80,7 +82,8 @@ impl Loaded {
                 .map_err(|excess| Ending::new(Exit::Invalid, &format!("{name}: {excess}")))?;
         }
         let (fingerprint, file) = (Some(fingerprint), FileState::InForce);
-        Ok(Self { topology, fingerprint, revision, file, has_store })
+        let copy = revision.and(fingerprint);
+        Ok(Self { topology, fingerprint, copy, revision, file, has_store })
     }
 
     /// Compiles it for this host. A site that is sound and cannot run here counts as a mistake in the file.
@@ -96,7 +99,7 @@ impl Loaded {
         match compiled(self) {
             Ok(done) => Ok(done),
             Err(why) => {
-                *self = Self::refused(&why, self.has_store)?;
+                *self = Self { copy: self.copy, ..Self::refused(&why, self.has_store)? };
                 compiled(self).map_err(|why| Ending::new(Exit::Invalid, &why))
             }
         }
@@ -117,7 +120,7 @@ impl Loaded {
 
     fn none(file: FileState, has_store: bool) -> Self {
         let topology = Topology::default();
-        Self { topology, fingerprint: None, revision: None, file, has_store }
+        Self { topology, fingerprint: None, copy: None, revision: None, file, has_store }
     }
 }
 

@@ -86,7 +86,7 @@ fn collect(shared: &Shared, site: &SiteView, now: Duration, scope: Scope) -> Vec
     interfaces(shared, &observed, &mut list);
     nics::conditions(shared, site, &observed, &mut list);
     ports(shared, site, &observed, &mut list);
-    notes(site, &mut list);
+    notes(site, &observed, &mut list);
     overlay::links(shared, site, &mut list);
     if scope == Scope::Host {
         workers(shared, site, now, &mut list);
@@ -248,9 +248,11 @@ fn ports(shared: &Shared, site: &SiteView, observed: &Observed, list: &mut Vec<C
     }
 }
 
-fn notes(site: &SiteView, list: &mut Vec<Condition>) {
+fn notes(site: &SiteView, observed: &Observed, list: &mut Vec<Condition>) {
     for note in &site.notes {
         let (reason, object) = match note {
+            // Only a revision that names this host can be too much for it.
+            Note::HostUnknown { .. } if observed.refused.is_some() => continue,
             Note::HostUnknown { .. } => (Reason::HostUnknown, HOST.to_owned()),
             Note::Waiting { port, .. } => (Reason::PortWaiting, port.to_string()),
             Note::MirrorWaiting { port, .. } => (Reason::NotActive, port.to_string()),

@@ -150,15 +150,13 @@ fn comments_are_backed_up_before_the_first_rewrite_and_the_answer_says_where() {
 #[test]
 fn a_restore_on_a_fresh_host_names_the_vlans_of_hosts_that_are_missing() {
     let (original, client) = started_with(&SITE.replace("gw-a", "gw-b"));
-    let request = v1::SnapshotRequest {};
-    let mut stream = client.cluster(|mut c| async move { c.snapshot(request).await }).unwrap();
-    let pieces: Vec<_> = std::iter::from_fn(|| client.wait(stream.message()).unwrap()).collect();
+    let backup = client.backup();
     assert_eq!(condition(&client, "VLANS_WAITING"), None, "gw-b may run beside it");
     original.stop();
     let mut fresh = Gateway::new(NULL_INTERFACES);
     let client = fresh.start();
 
-    client.cluster(|mut c| async move { c.restore(tokio_stream::iter(pieces)).await }).unwrap();
+    client.restore(backup);
 
     let message = wait_for("the condition", || condition(&client, "VLANS_WAITING"));
     assert_eq!(message, "VLAN 10 waits for host gw-b");

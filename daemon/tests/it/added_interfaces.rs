@@ -39,7 +39,7 @@ fn done<T>(
 }
 
 /// A request for interfaces such as `vm1 kind=null mtu=1400`.
-fn wanting(lines: &[&str]) -> v1::AddInterfacesRequest {
+pub(crate) fn wanting(lines: &[&str]) -> v1::AddInterfacesRequest {
     let spec = |line: &&str| {
         let mut words = line.split(' ');
         let name = words.next().unwrap().to_owned();
@@ -54,7 +54,7 @@ fn without(name: &str) -> v1::RemoveInterfacesRequest {
 }
 
 impl Client {
-    fn add_interfaces(&self, request: v1::AddInterfacesRequest) -> Done {
+    pub(crate) fn add_interfaces(&self, request: v1::AddInterfacesRequest) -> Done {
         let mut client = GatewayInterfacesClient::new(self.channel.clone());
         done(self.wait(client.add_interfaces(request)), |answer| answer.changes)
     }

@@ -147,6 +147,16 @@ impl Client {
         reply.unwrap().total.unwrap()
     }
 
+    pub(crate) fn backup(&self) -> Vec<v1::SnapshotChunk> {
+        let request = v1::SnapshotRequest {};
+        let mut stream = self.cluster(|mut c| async move { c.snapshot(request).await }).unwrap();
+        std::iter::from_fn(|| self.wait(stream.message()).unwrap()).collect()
+    }
+
+    pub(crate) fn restore(&self, backup: Vec<v1::SnapshotChunk>) {
+        self.cluster(|mut c| async move { c.restore(tokio_stream::iter(backup)).await }).unwrap();
+    }
+
     /// Waits until this many ports forward.
     #[track_caller]
     pub(crate) fn wait_forwarding(&self, count: usize) {

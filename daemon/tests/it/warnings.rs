@@ -3,12 +3,15 @@
 use std::fmt::Write as _;
 use std::fs;
 use std::io::{Read as _, Write as _};
+use std::ops::Range;
 use std::os::unix::net::UnixStream;
 
+use nix::sys::signal::Signal;
 use proto::failure::Failure;
 use proto::v1::status::Health;
 use proto::v1::{self, ErrorReason};
 
+use crate::added_interfaces::{assert_refused, wanting};
 use crate::client::Client;
 use crate::gateway::{Gateway, SITE, enter_new_namespaces, wait_for};
 
@@ -37,6 +40,10 @@ fn transparent_on_b(count: usize) -> String {
         write!(ports, "{{name: p{n}, bridge: t{n}, host: gw-b, interface: e{n}}},").unwrap();
     }
     format!("hosts: [{{name: gw-a}}, {{name: gw-b}}]\nbridges: [{bridges}]\naccessPorts: [{ports}]")
+}
+
+fn interfaces(numbers: Range<usize>) -> String {
+    numbers.map(|n| format!("[interfaces.e{n}]\nkind = \"null\"\n")).collect::<Vec<_>>().concat()
 }
 
 fn healthz(gateway: &Gateway) -> String {
@@ -88,17 +95,71 @@ fn the_health_probe_agrees_with_status() {
 }
 
 #[test]
-fn a_change_that_another_host_cannot_run_is_refused() {
-    let (gateway, client) = start("gw-a", NULL_INTERFACES, Some(SITE));
-    let revision = apply(&client, &transparent_on_b(7)).unwrap().revision;
+fn a_change_that_a_host_could_not_run_with_its_interfaces_is_refused_by_every_host() {
+    for host in ["gw-a", "gw-b"] {
+        let (gateway, client) = start(host, NULL_INTERFACES, Some(SITE));
+        let revision = apply(&client, &transparent_on_b(7)).unwrap().revision;
 
-    let failure = apply(&client, &transparent_on_b(8)).unwrap_err();
+        let failure = apply(&client, &transparent_on_b(8)).unwrap_err();
 
-    assert_eq!(failure.reason, ErrorReason::LimitExceeded);
-    let expected = "hosts/gw-b: it cannot run 8 transparent bridges: a host carries at most 7";
-    assert!(failure.message.starts_with(expected), "{}", failure.message);
-    assert_eq!(client.status().revision, revision);
+        assert_eq!(failure.reason, ErrorReason::LimitExceeded);
+        let expected = "hosts/gw-b: it cannot run 8 transparent bridges: a host carries at most 7";
+        assert!(failure.message.starts_with(expected), "{}", failure.message);
+        assert_eq!(client.status().revision, revision);
+        gateway.stop();
+    }
+}
+
+#[test]
+fn an_interface_whose_port_does_not_fit_is_refused_until_the_site_is_repaired() {
+    let (gateway, client) = start("gw-b", &interfaces(0..7), Some(&transparent_on_b(8)));
+    let add = || client.add_interfaces(wanting(&["e7 kind=null"]));
+
+    assert_refused(
+        add(),
+        ErrorReason::LimitExceeded,
+        "with interface e7: bridges/t7: a host carries",
+    );
+
+    apply(&client, "bridges: [{name: unrelated}]").unwrap();
+    client.wait_programmed(apply(&client, "bridges: [{name: t7}]").unwrap().revision);
+    add().unwrap();
+    client.wait_forwarding(8);
     gateway.stop();
+}
+
+#[test]
+fn a_host_that_starts_with_too_many_ports_says_so_and_takes_the_repair() {
+    let (mut gateway, client) = start("gw-b", &interfaces(0..7), Some(&transparent_on_b(8)));
+    client.wait_programmed(apply(&client, "bridges: [{name: web}]").unwrap().revision);
+    gateway.signal(Signal::SIGTERM);
+    gateway.wait();
+    let node_file = gateway.path("sluice.toml");
+    fs::write(&node_file, fs::read_to_string(&node_file).unwrap() + &interfaces(7..8)).unwrap();
+
+    let client = gateway.start();
+
+    let message = wait_for("the refusal", || client.message_of("REVISION_REFUSED"));
+    assert!(message.ends_with("the host forwards nothing"), "{message}");
+    assert_eq!(client.message_of("HOST_UNKNOWN"), None);
+    apply(&client, "bridges: [{name: t7}]").unwrap();
+    client.wait_forwarding(8);
+    wait_for("the new site file", || client.message_of("SITE_REFUSED").is_none().then_some(()));
+    assert!(fs::read_to_string(gateway.site()).unwrap().contains("web"));
+    gateway.stop();
+}
+
+#[test]
+fn a_backup_is_restored_although_its_waiting_ports_exceed_a_limit() {
+    let (old, client) = start("gw-b", &interfaces(0..7), Some(&transparent_on_b(8)));
+    let backup = client.backup();
+    old.stop();
+    let (fresh, client) = start("gw-b", &interfaces(0..7), None);
+
+    client.restore(backup);
+
+    client.wait_forwarding(7);
+    fresh.stop();
 }
 
 #[test]
@@ -107,8 +168,7 @@ fn a_member_that_refuses_a_revision_shows_on_the_others_until_the_site_is_repair
     let listen = |port| format!("[cluster]\nlisten = \"127.0.0.1:{port}\"\n");
     // A site file is not reviewed at the start, so this one gets in.
     let (a, at_a) = start("gw-a", &listen(7401), Some(&transparent_on_b(8)));
-    let interfaces = (0..8).map(|n| format!("[interfaces.e{n}]\nkind = \"null\"\n"));
-    let (b, at_b) = start("gw-b", &interfaces.chain([listen(7402)]).collect::<String>(), None);
+    let (b, at_b) = start("gw-b", &(interfaces(0..8) + &listen(7402)), None);
     at_a.cluster(|mut c| async move { c.init_cluster(v1::InitClusterRequest {}).await }).unwrap();
     let token = wait_for("a token", || {
         let role = v1::MemberRole::Host.into();

@@ -91,7 +91,7 @@ pub(super) async fn restore(
     site.check().map_err(|errors| Failure::from(&Refusal::Limits(errors)))?;
     let action = Action::Restore(Box::new(Topology::clone(&site)));
     check_capacity(&Arc::default(), &action, &backend.state().topology, &site).await?;
-    host.check(Arc::clone(&site), true).await?;
+    host.check_restored(Arc::clone(&site)).await?;
     let state = backend.state();
     let note = if *state.topology == *site { None } else { host.site_file_note(None).await };
     let notes = note.into_iter().collect();
