@@ -19,30 +19,29 @@ pub fn check_entries(before: &Topology, text: &str) -> Result<(), Excess> {
 
 pub(super) fn scan(before: &Topology, text: &str, values_max: usize) -> Result<(), Excess> {
     let mut counts = [0; COUNT_LIMITS.len()];
-    let (mut depth, mut list, mut values) = (0_usize, None, 0);
+    let (mut depth, mut list, mut values) = (0_usize, None::<usize>, 0);
     let options = granit_parser::options! { emit_comments: false };
     for (event, _) in Parser::new_from_str_with_options(text, options).map_while(Result::ok) {
-        values += usize::from(matches!(
+        let is_value = matches!(
             event,
             Event::Scalar(..)
                 | Event::Alias(..)
                 | Event::MappingStart(..)
                 | Event::SequenceStart(..)
-        ));
+        );
+        values += usize::from(is_value);
         if values > values_max {
             return Err(Excess::DocumentValues);
+        }
+        if let Some(list) = list.filter(|_| is_value && depth == 2) {
+            counts[list] += 1;
+            COUNT_LIMITS[list].check(before, counts[list])?;
         }
         match event {
             Event::Scalar(key, ..) if depth == 1 => {
                 list = COUNT_LIMITS.iter().position(|of| of.kind.collection() == key);
             }
-            Event::MappingStart(..) | Event::SequenceStart(..) => {
-                if let Some(list) = list.filter(|_| depth == 2) {
-                    counts[list] += 1;
-                    COUNT_LIMITS[list].check(before, counts[list])?;
-                }
-                depth += 1;
-            }
+            Event::MappingStart(..) | Event::SequenceStart(..) => depth += 1,
             Event::MappingEnd | Event::SequenceEnd => depth = depth.saturating_sub(1),
             _ => {}
         }

@@ -97,6 +97,8 @@ fn a_list_that_is_too_long_is_refused_before_the_rest_of_the_document_is_read() 
     assert_eq!(check_entries(&zones(0), &document(4096)), Ok(()));
     assert_eq!(check_entries(&zones(0), &document(4097)), excess);
     assert_eq!(check_entries(&zones(4200), &document(4200)), Ok(()));
+    let names = format!("tunnelZones: [{}", "zone,".repeat(10_000));
+    assert_eq!(check_entries(&zones(0), &names), excess);
 }
 
 #[test]
