@@ -5,13 +5,16 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bridge_model::text::NotText;
+use bridge_model::text::{NotText, Shortened};
 use proto::failure::Failure as ApiFailure;
 use proto::v1::ErrorReason;
 use time::OffsetDateTime;
 use tonic::{Code, Status};
 
 use crate::exit::Exit;
+
+/// More than any name, usual path or excerpt of a line.
+const WORD_CHARS_MAX: usize = 512;
 
 /// Why a command did not do what it was asked to.
 #[derive(Debug, thiserror::Error)]
@@ -270,6 +273,20 @@ pub(crate) enum Failure {
 }
 
 impl Failure {
+    /// The message, with any overlong input that it repeats cut short.
+    pub(crate) fn shown(&self) -> String {
+        let mut shown = String::new();
+        for piece in self.to_string().split_inclusive([' ', '\n']) {
+            let word = piece.trim_end_matches([' ', '\n', ':']);
+            if word.chars().count() > WORD_CHARS_MAX {
+                _ = write!(shown, "{}{}", Shortened(word), &piece[word.len()..]);
+            } else {
+                shown.push_str(piece);
+            }
+        }
+        shown
+    }
+
     /// The same failure of a change with this request id (none: it was a plan): if the change may have been made, it says how to
     /// find out.
     pub(crate) fn with_request(self, request_id: String) -> Self {
@@ -441,6 +458,14 @@ fn read_remedy(error: &io::Error) -> &'static str {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn only_an_overlong_word_of_a_message_is_cut() {
+        let shown =
+            |length| Failure::Usage(format!("read {}: no\n  hint", "x".repeat(length))).shown();
+        assert_eq!(shown(3), "read xxx: no\n  hint");
+        assert_eq!(shown(5000), format!("read {}... (5000 bytes): no\n  hint", "x".repeat(80)));
+    }
 
     #[test]
     fn every_code_of_the_api_has_its_documented_exit_code() {

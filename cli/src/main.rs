@@ -62,7 +62,7 @@ fn colour(choice: ColorChoice, is_terminal: bool) -> Colour {
 fn complain(choice: ColorChoice, failure: &Failure) {
     let stderr = io::stderr();
     let label = colour(choice, stderr.is_terminal()).paint(Tone::Bad, "error:");
-    let failure = output::escaped_lines(&failure.to_string(), Colour::Off);
+    let failure = output::escaped_lines(&failure.shown(), Colour::Off);
     // Nobody is left to tell if stderr is closed.
     _ = writeln!(stderr.lock(), "{label} {failure}");
 }

@@ -129,7 +129,7 @@ pub(crate) const NAME: Format<Name> = Format {
         };
         let help = match error.suggestion() {
             Some(name) => format!("write {name}; `description` can hold the original name"),
-            None => "use ASCII letters, digits, '-', '_' and '.'".to_owned(),
+            None => format!("use up to {} ASCII letters, digits, '-', '_' and '.'", Name::MAX_LEN),
         };
         refuse(errors, node, error, &help)
     },

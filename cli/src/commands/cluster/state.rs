@@ -102,10 +102,11 @@ pub(super) async fn restore<W: Write>(
     let answer = client.call(&task, service.restore(chunks)).await?;
     drop(progress);
     let (revision, differences) = (answer.revision, answer.differences);
+    let objects = if differences == 1 { "object" } else { "objects" };
     let text = if validate_only {
-        format!("{differences} objects would change; nothing was changed (--dry-run)\n")
+        format!("{differences} {objects} would change; nothing was changed (--dry-run)\n")
     } else {
-        format!("restored   revision {revision}   {differences} objects changed\n")
+        format!("restored   revision {revision}   {differences} {objects} changed\n")
     };
     let text = differences_text(&[], &answer.notes, out.colour) + &text;
     out.report(&Report { value: &answer, names: vec![revision.to_string()], text })?;
