@@ -82,6 +82,9 @@ pub trait LocalHost: std::fmt::Debug + Send + Sync + 'static {
     /// would destroy part of `current`.
     async fn site_file(&self, current: Arc<Topology>) -> Result<(Topology, String), Failure>;
 
+    /// The site file could be read, but its site was refused.
+    fn site_file_refused(&self, _why: &Failure) {}
+
     /// The document that `text` could be a cut-off copy of. May block on the disk.
     fn document_before(&self, _text: &str) -> Option<String> {
         None

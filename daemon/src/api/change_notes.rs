@@ -1,6 +1,6 @@
 //! What a change means for the site as a whole, and so for other hosts.
 
-use bridge_model::preflight::lint::Line;
+use bridge_model::preflight::lint::{Line, Lint, Warning};
 use bridge_model::topology::Topology;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
@@ -19,9 +19,7 @@ pub(super) fn notes(
 ) -> Result<Vec<String>, Failure> {
     let (before, after) = shared.lint.of_change(&shared.site().topology, site);
     // Also for this host: its compiler does not count the ports that wait for an interface.
-    if let Some(warning) = after.worsened(&before).first() {
-        return Err(Failure::new(ErrorReason::LimitExceeded, Line::from(warning).to_string()));
-    }
+    refuse_any(&after.worsened(&before))?;
     // A note of the compiler begins with the name of its object.
     let noted = notes.iter().filter_map(|note| note.split(' ').next());
     let warnings = after.warnings.fold(&before.warnings, noted);
@@ -30,4 +28,19 @@ pub(super) fn notes(
     let observed = shared.observed.lock();
     notes.extend(observed.cluster.refusals.iter().map(ToString::to_string));
     Ok(notes)
+}
+
+/// Refuses an edit of the site file, found at the start, that takes a host over a limit. A first site file is
+/// exempt: there is no stored site to run in its place.
+pub(super) fn check_offline_edit(stored: &Topology, edited: &Topology) -> Result<(), Failure> {
+    if *stored == Topology::default() || stored == edited {
+        return Ok(());
+    }
+    let before = Lint::of(stored);
+    refuse_any(&before.follow(edited).warnings.worsened(&before.warnings))
+}
+
+fn refuse_any(excesses: &[Warning]) -> Result<(), Failure> {
+    let Some(first) = excesses.first() else { return Ok(()) };
+    Err(Failure::new(ErrorReason::LimitExceeded, Line::from(first).to_string()))
 }

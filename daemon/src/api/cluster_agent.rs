@@ -26,6 +26,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::{MissedTickBehavior, interval};
 use wire::probe::Envelope;
 
+use crate::api::change_notes::check_offline_edit;
 use crate::api::local_host::{Local, read_site};
 use crate::control::ControlHandle;
 use crate::drivers::failover::Keeper;
@@ -257,8 +258,10 @@ impl Agent {
             Arc::clone(state)
         };
         let checked = read_site(self.local.files(), &state.topology).and_then(|(site, text)| {
-            let fits = capacity::check(&state.topology, &site);
-            fits.map(|()| (site, text)).map_err(|excess| cluster::api::exceeded(&excess))
+            capacity::check(&state.topology, &site)
+                .map_err(|excess| cluster::api::exceeded(&excess))?;
+            check_offline_edit(&state.topology, &site)?;
+            Ok((site, text))
         });
         let (site, text) = match checked {
             Ok(read) => read,

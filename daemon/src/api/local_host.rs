@@ -124,11 +124,15 @@ impl LocalHost for Local {
         match &read {
             Ok((site, text)) => self.offer_text(site, text.clone()),
             Err(failure) if failure.reason != ErrorReason::SiteFileMissing => {
-                self.control.file_refused(failure.message.clone());
+                self.site_file_refused(failure);
             }
             Err(_) => {}
         }
         read
+    }
+
+    fn site_file_refused(&self, why: &Failure) {
+        self.control.file_refused(why.message.clone());
     }
 
     fn document_before(&self, text: &str) -> Option<String> {

@@ -150,6 +150,31 @@ fn a_host_that_starts_with_too_many_ports_says_so_and_takes_the_repair() {
 }
 
 #[test]
+fn an_edit_over_a_limit_is_refused_by_a_reload_and_by_a_restart() {
+    let (mut gateway, client) = start("gw-b", &interfaces(0..7), Some(&transparent_on_b(7)));
+    let revision = apply(&client, "bridges: [{name: web}]").unwrap().revision;
+    client.wait_programmed(revision);
+    let is_copied = || fs::read_to_string(gateway.site()).unwrap().contains("web");
+    wait_for("the copy", || is_copied().then_some(()));
+    let assert_kept = |client: &Client| {
+        let message = wait_for("the refusal", || client.message_of("SITE_REFUSED"));
+        assert!(message.contains("cannot run 8 transparent bridges"), "{message}");
+        client.wait_programmed(revision);
+        client.wait_forwarding(7);
+    };
+
+    fs::write(gateway.site(), transparent_on_b(8)).unwrap();
+    gateway.signal(Signal::SIGHUP);
+    assert_kept(&client);
+
+    gateway.signal(Signal::SIGTERM);
+    gateway.wait();
+    assert_kept(&gateway.start());
+    assert_eq!(fs::read_to_string(gateway.site()).unwrap(), transparent_on_b(8));
+    gateway.stop();
+}
+
+#[test]
 fn a_backup_is_restored_although_its_waiting_ports_exceed_a_limit() {
     let (old, client) = start("gw-b", &interfaces(0..7), Some(&transparent_on_b(8)));
     let backup = client.backup();

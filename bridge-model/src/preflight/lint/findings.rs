@@ -64,7 +64,7 @@ impl Findings {
     }
 
     /// The limits that are exceeded, and were not or less so `before`.
-    pub(super) fn worsened(&self, before: &Self) -> Vec<Warning> {
+    pub fn worsened(&self, before: &Self) -> Vec<Warning> {
         let worse = self.places_since(before).into_iter().filter(|place| {
             let Warning { object, problem: Problem::OverLimit(now) } = self.at(*place) else { return false };
             let old = before.by_check.get(place.0).into_iter().flatten();

@@ -257,6 +257,10 @@ impl ConfigService {
             Some(began) if rejected.failure.reason == ErrorReason::RevisionMismatch => {
                 failures::older_file(began)
             }
+            _ if rejected.failure.reason == ErrorReason::LimitExceeded => {
+                self.host().site_file_refused(&rejected.failure);
+                rejected.failure
+            }
             _ => rejected.failure,
         })
     }
