@@ -15,11 +15,11 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ::protocols::suppression::Domains;
-use bridge_model::compile::{Compiled, HostView, InterfaceView, Leases, Link};
+use bridge_model::compile::{Compiled, HostView, InterfaceView, Leases, Link, Numbering, compile};
 use bridge_model::types::{Epoch, InterfaceId, Name};
 use fwd::counters::{CounterLayout, CounterSlots, Snapshot, counters};
 use fwd::mac::{Isa, MacTable, MacWriter, Seed};
-use fwd::{Image, ImageParts, Learner, LearnerOptions, WorkerParts, publication};
+use fwd::{Image, Learner, LearnerOptions, WorkerParts, publication};
 use fwd_worker::{
     LinkMonitor, Links, PortPlan, Roster, Sharing, Stopped, WorkerHandle, WorkerPlan, WorkerPorts,
 };
@@ -310,11 +310,15 @@ fn assemble(
     let ticks_per_second = rte_rs::ticks_per_second(&runtime.eal);
     let mut learner = learner(layout, node.stations)?;
 
-    let (compiled, numbering) = loaded.compile(&view)?;
+    let (compiled, numbering, slots, image) = loaded.build(&facts.site_file, |site| {
+        let (mut numbering, mut slots) = (Numbering::default(), CounterSlots::new(layout));
+        let compiled = compile(site, &view, &mut numbering).map_err(|why| errors::compile(&why))?;
+        let parts = learner.image_parts(Epoch(1), &mut slots, ticks_per_second);
+        let image = Image::build(&compiled.tables, parts).map_err(|why| errors::image(&why))?;
+        Ok((compiled, numbering, slots, Arc::new(image)))
+    })?;
     let revision = loaded.revision.unwrap_or_default();
-    let mut slots = CounterSlots::new(layout);
-    let parts = learner.image_parts(Epoch(1), &mut slots, ticks_per_second);
-    let image = install(&mut learner, parts, &compiled, clock.now())?;
+    install(&mut learner, &image, &compiled, clock.now());
 
     let mut transit = Transit::default();
     transit.follow((&loaded.topology, &view), &interfaces.table, clock.now());
@@ -387,19 +391,11 @@ fn assemble(
     })
 }
 
-/// Builds the first image, gives it to the learner, and tells of static stations that find no place.
-fn install(
-    learner: &mut Learner,
-    parts: ImageParts<'_>,
-    compiled: &Compiled,
-    now: Duration,
-) -> Result<Arc<Image>, Ending> {
-    let image = Image::build(&compiled.tables, parts).map(Arc::new);
-    let image = image.map_err(|why| Ending::new(Exit::Invalid, &errors::image(&why)))?;
-    for ((_, _, mac), refusal) in learner.install(&image, &compiled.static_macs, now) {
+/// Gives the first image to the learner, and logs the static MACs that do not fit.
+fn install(learner: &mut Learner, image: &Arc<Image>, compiled: &Compiled, now: Duration) {
+    for ((_, _, mac), refusal) in learner.install(image, &compiled.static_macs, now) {
         tracing::error!(%mac, %refusal, "no room for a static MAC in the MAC table");
     }
-    Ok(image)
 }
 
 /// Starts the thread that speaks the protocols of the underlay.

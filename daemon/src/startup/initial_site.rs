@@ -2,14 +2,13 @@
 
 use std::path::Path;
 
-use bridge_model::compile::{Compiled, HostView, Numbering, compile};
 use bridge_model::preflight::capacity;
 use bridge_model::preflight::truncation::{self, Tolerance, Truncation};
 use bridge_model::site;
 use bridge_model::topology::Topology;
 use bridge_model::types::Revision;
+use proto::failure::Failure;
 
-use crate::control::errors;
 use crate::drivers::site_store::{CLUSTER_FOLDER, Fingerprint, ReadError, SiteStore, heading_of};
 use crate::startup::exit::{Ending, Exit};
 use crate::state::FileState;
@@ -86,23 +85,20 @@ impl Loaded {
         Ok(Self { topology, fingerprint, copy, revision, file, has_store })
     }
 
-    /// Compiles it for this host. A site that is sound and cannot run here counts as a mistake in the file.
+    /// Runs `build` on the site. A valid site that cannot run here counts as a mistake in `file`.
     ///
     /// # Errors
-    /// It cannot run here, and is all there is.
-    pub fn compile(&mut self, view: &HostView) -> Result<(Compiled, Numbering), Ending> {
-        let compiled = |loaded: &Self| {
-            let mut numbering = Numbering::default();
-            let compiled = compile(&loaded.topology, view, &mut numbering);
-            compiled.map(|compiled| (compiled, numbering)).map_err(|why| errors::compile(&why))
-        };
-        match compiled(self) {
-            Ok(done) => Ok(done),
-            Err(why) => {
-                *self = Self { copy: self.copy, ..Self::refused(&why, self.has_store)? };
-                compiled(self).map_err(|why| Ending::new(Exit::Invalid, &why))
-            }
-        }
+    /// It cannot run here, and there is no store.
+    pub fn build<T>(
+        &mut self,
+        file: &str,
+        build: impl Fn(&Topology) -> Result<T, Failure>,
+    ) -> Result<T, Ending> {
+        build(&self.topology).or_else(|why| {
+            let refused = Self::refused(&format!("{file}: {why}"), self.has_store)?;
+            *self = Self { copy: self.copy, ..refused };
+            build(&self.topology).map_err(|why| Ending::new(Exit::Invalid, &why))
+        })
     }
 
     /// The file is of no use: the store has the site, or nobody.

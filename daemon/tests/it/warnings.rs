@@ -42,6 +42,18 @@ fn transparent_on_b(count: usize) -> String {
     format!("hosts: [{{name: gw-a}}, {{name: gw-b}}]\nbridges: [{bridges}]\naccessPorts: [{ports}]")
 }
 
+/// LAGs `l0`, `l1`, ... on `gw-b`, each with a trunk.
+fn lags_on_b(count: usize) -> String {
+    let lag = |n| {
+        format!(
+            "---\nlags: [{{name: l{n}, members: [{{host: gw-b, interface: e{n}}}]}}]\n\
+             gatewayBridges: [{{name: g{n}}}]\n\
+             trunks: [{{name: t{n}, gatewayBridge: g{n}, lag: l{n}}}]\n"
+        )
+    };
+    format!("hosts: [{{name: gw-b}}]\n{}", (0..count).map(lag).collect::<Vec<_>>().concat())
+}
+
 fn interfaces(numbers: Range<usize>) -> String {
     numbers.map(|n| format!("[interfaces.e{n}]\nkind = \"null\"\n")).collect::<Vec<_>>().concat()
 }
@@ -171,6 +183,32 @@ fn an_edit_over_a_limit_is_refused_by_a_reload_and_by_a_restart() {
     gateway.wait();
     assert_kept(&gateway.start());
     assert_eq!(fs::read_to_string(gateway.site()).unwrap(), transparent_on_b(8));
+    gateway.stop();
+}
+
+#[test]
+fn a_site_file_with_too_many_lags_stops_only_a_start_without_a_store() {
+    enter_new_namespaces();
+    // Absent devices count, and take no memory.
+    let mut gateway = Gateway::named("gw-b", &interfaces(0..257).replace("null", "af_packet"));
+    let expected = format!("{}: 257 LAGs are more than the 256", gateway.site().display());
+    fs::write(gateway.site(), lags_on_b(257)).unwrap();
+    let (code, text) = gateway.run(&[]);
+    assert!(code == 5 && text.contains(&expected), "{code}: {text}");
+
+    fs::write(gateway.site(), lags_on_b(1)).unwrap();
+    let revision = apply(&gateway.start(), "bridges: [{name: web}]").unwrap().revision;
+    gateway.signal(Signal::SIGTERM);
+    gateway.wait();
+    fs::write(gateway.site(), lags_on_b(257)).unwrap();
+
+    let client = gateway.start();
+
+    client.wait_programmed(revision);
+    let message = wait_for("the refusal", || client.message_of("SITE_REFUSED"));
+    assert!(message.contains("257 LAGs"), "{message}");
+    assert_eq!(client.status().revision, revision);
+    assert_eq!(fs::read_to_string(gateway.site()).unwrap(), lags_on_b(257));
     gateway.stop();
 }
 

@@ -15,7 +15,7 @@ pub enum ImageError {
     },
     /// More elements than their numbers can name.
     #[error(
-        "{count} {what} are more than the {limit} that an image can hold: split the site over several hosts"
+        "{count} {what} are more than the {limit} that a host can carry: split the site over several hosts"
     )]
     TooMany {
         /// Of what.

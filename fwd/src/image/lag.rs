@@ -68,7 +68,7 @@ pub(super) struct Lags {
 
 impl Lags {
     pub(super) fn build(tables: &Tables, cells: &LagCells) -> Result<Self, ImageError> {
-        bound("aggregations", tables.lags.len(), MemberImage::MAX_LAGS)?;
+        bound("LAGs", tables.lags.len(), MemberImage::MAX_LAGS)?;
         let mut lags = Self { images: Vec::new(), by_interface: BTreeMap::new() };
         for (number, lag) in (0_u16..).zip(&tables.lags) {
             let mut mtu = u16::MAX;
