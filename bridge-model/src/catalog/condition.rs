@@ -96,7 +96,7 @@ conditions! {
         remedy: "Correct the site file (`sluice check -f FILE` shows the mistakes) and load it with `systemctl reload sluiced` (SIGHUP), or delete it to have it written again from the cluster's store.";
     NodeFileRefused = "NODE_FILE_REFUSED", Error,
         meaning: "A reload did not apply the node file: it has mistakes, looks empty or cut off, exceeds a limit, or lacks an interface that the site uses.",
-        effect: "The gateway keeps its previous interfaces. A restart would read the file as it is, and fails if it has mistakes.",
+        effect: "The gateway keeps its previous interfaces. A restart would read the file as it is: with mistakes it fails, and with ports over a limit the host forwards nothing.",
         remedy: "Do what the message says, then run `sluice interface reload`.";
     AddedInterfacesDamaged = "ADDED_INTERFACES_DAMAGED", Error,
         meaning: "The file in the state folder that keeps the interfaces of `sluice interface add` could not be read at start-up.",
@@ -107,7 +107,7 @@ conditions! {
         meaning: "The cluster has committed a revision that cannot run on this host.",
         effect: "This host runs an older revision, or none if the message says so; other hosts may run the newer one.",
         remedy: "Change what the message names, or roll back: `sluice rollback REVISION`.",
-        details: "The revision is valid for the site and for the member that checked it, but this host lacks something that it needs. The condition clears when a later revision runs here.";
+        details: "The revision is valid for the site and for the member that checked it, but this host lacks something that it needs. If the site is over a limit, `sluice check -f FILE` on an export shows by how much, and one change must remove the whole excess. The condition clears when a later revision runs here.";
     StoreUnavailable = "STORE_UNAVAILABLE", Error,
         meaning: "This member cannot use its copy of the cluster's store.",
         effect: "Forwarding continues with the last revision. This host refuses changes and does not vote.",
@@ -241,7 +241,7 @@ conditions! {
         effect: "The gateway keeps its previous configuration. Changes are refused so that the edit is not lost.",
         remedy: "Load the file with `systemctl reload sluiced` (SIGHUP).";
     SiteFileMissing = "SITE_FILE_MISSING", Warning,
-        meaning: "This host has neither a site file nor a site.",
+        meaning: "This host has neither a site file nor a site that it can run.",
         effect: "At the next start this host would have no ports.",
         remedy: "Create the site with `sluice apply -f FILE`, or correct `site` in the node file.",
         details: "A host that is about to join a cluster needs no site file. If the file is deleted while there is a site, sluiced writes it again within two seconds.";

@@ -51,6 +51,13 @@ impl Loaded {
         let revision = store.revision_of(fingerprint);
         let is_last_copy = revision.is_some() && revision == store.noted_revision();
         match Truncation::of(&text).filter(|_| !is_last_copy) {
+            Some(found @ Truncation::NoEndMarker) if !has_store => {
+                let why = format!(
+                    "{name} {found}; this host has no stored site to start from. Replace the file with a whole copy; {}",
+                    found.help()
+                );
+                return Self::refused(&why, has_store);
+            }
             // Without a store, an empty file is how a new host begins.
             Some(found) if found == Truncation::NoEndMarker || found.is_empty() && has_store => {
                 let why = cluster::api::truncated(&name, &found, Tolerance::OneObject);

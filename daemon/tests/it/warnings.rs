@@ -213,6 +213,22 @@ fn a_site_file_with_too_many_lags_stops_only_a_start_without_a_store() {
 }
 
 #[test]
+fn a_cut_off_first_site_file_gets_no_advice_to_delete_it() {
+    let (old, client) = start("gw-a", NULL_INTERFACES, Some(SITE));
+    apply(&client, "bridges: [{name: copied}]").unwrap();
+    let read = || fs::read_to_string(old.site()).ok().filter(|text| text.contains("copied"));
+    let copy = wait_for("the copy", read);
+    old.stop();
+    let fresh = Gateway::named("gw-a", NULL_INTERFACES);
+    fs::write(fresh.site(), copy.split("# end of site\n").next().unwrap()).unwrap();
+
+    let (code, text) = fresh.run(&[]);
+
+    assert_eq!(code, 5, "{text}");
+    assert!(text.contains("no stored site") && !text.contains("delete"), "{text}");
+}
+
+#[test]
 fn a_backup_is_restored_although_its_waiting_ports_exceed_a_limit() {
     let (old, client) = start("gw-b", &interfaces(0..7), Some(&transparent_on_b(8)));
     let backup = client.backup();
