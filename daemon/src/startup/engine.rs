@@ -16,6 +16,7 @@ use std::time::Duration;
 
 use ::protocols::suppression::Domains;
 use bridge_model::compile::{Compiled, HostView, InterfaceView, Leases, Link, Numbering, compile};
+use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, InterfaceId, Name};
 use fwd::counters::{CounterLayout, CounterSlots, Snapshot, counters};
 use fwd::mac::{Isa, MacTable, MacWriter, Seed};
@@ -29,6 +30,7 @@ use pmd_config::hotplug::Slots;
 use pmd_config::instance::{InstanceError, InstanceLock, file_prefix};
 use pmd_config::node::{ClusterListener, MAX_INTERFACES, NodeFile};
 use pmd_config::plan::{Pages, Plan, Share};
+use proto::failure::Failure;
 use rte_rs::LinkState;
 use rtrb::RingBuffer;
 
@@ -310,13 +312,8 @@ fn assemble(
     let ticks_per_second = rte_rs::ticks_per_second(&runtime.eal);
     let mut learner = learner(layout, node.stations)?;
 
-    let (compiled, numbering, slots, image) = loaded.build(&facts.site_file, |site| {
-        let (mut numbering, mut slots) = (Numbering::default(), CounterSlots::new(layout));
-        let compiled = compile(site, &view, &mut numbering).map_err(|why| errors::compile(&why))?;
-        let parts = learner.image_parts(Epoch(1), &mut slots, ticks_per_second);
-        let image = Image::build(&compiled.tables, parts).map_err(|why| errors::image(&why))?;
-        Ok((compiled, numbering, slots, Arc::new(image)))
-    })?;
+    let build = |site: &Topology| first_image(site, &view, &learner, layout, ticks_per_second);
+    let (compiled, numbering, slots, image) = loaded.build(&facts.site_file, build)?;
     let revision = loaded.revision.unwrap_or_default();
     install(&mut learner, &image, &compiled, clock.now());
 
@@ -389,6 +386,21 @@ fn assemble(
         events,
         _lock: lock,
     })
+}
+
+/// Compiles `site` from scratch. A failure leaves nothing behind, so another site can be tried.
+fn first_image(
+    site: &Topology,
+    view: &HostView,
+    learner: &Learner,
+    layout: CounterLayout,
+    ticks_per_second: u64,
+) -> Result<(Compiled, Numbering, CounterSlots, Arc<Image>), Failure> {
+    let (mut numbering, mut slots) = (Numbering::default(), CounterSlots::new(layout));
+    let compiled = compile(site, view, &mut numbering).map_err(|why| errors::compile(&why))?;
+    let parts = learner.image_parts(Epoch(1), &mut slots, ticks_per_second);
+    let image = Image::build(&compiled.tables, parts).map_err(|why| errors::image(&why))?;
+    Ok((compiled, numbering, slots, Arc::new(image)))
 }
 
 /// Gives the first image to the learner, and logs the static MACs that do not fit.
