@@ -5,16 +5,13 @@ use std::io;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use bridge_model::text::{NotText, Shortened};
+use bridge_model::text::{NotText, cut_long_words};
 use proto::failure::Failure as ApiFailure;
 use proto::v1::ErrorReason;
 use time::OffsetDateTime;
 use tonic::{Code, Status};
 
 use crate::exit::Exit;
-
-/// More than any name, usual path or excerpt of a line.
-const WORD_CHARS_MAX: usize = 512;
 
 /// Why a command did not do what it was asked to.
 #[derive(Debug, thiserror::Error)]
@@ -275,16 +272,7 @@ pub(crate) enum Failure {
 impl Failure {
     /// The message, with any overlong input that it repeats cut short.
     pub(crate) fn shown(&self) -> String {
-        let mut shown = String::new();
-        for piece in self.to_string().split_inclusive([' ', '\n']) {
-            let word = piece.trim_end_matches([' ', '\n', ':']);
-            if word.chars().count() > WORD_CHARS_MAX {
-                _ = write!(shown, "{}{}", Shortened(word), &piece[word.len()..]);
-            } else {
-                shown.push_str(piece);
-            }
-        }
-        shown
+        cut_long_words(&self.to_string())
     }
 
     /// The same failure of a change with this request id (none: it was a plan): if the change may have been made, it says how to

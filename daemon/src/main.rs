@@ -4,6 +4,7 @@ use std::io::Write as _;
 use std::ops::ControlFlow;
 use std::process::ExitCode;
 
+use bridge_model::text::cut_long_words;
 use daemon::drivers::link_watchdog;
 use daemon::startup::args::Args;
 use daemon::startup::exit::Exit;
@@ -39,7 +40,7 @@ fn main() -> ExitCode {
     match result {
         Ok(exit) => exit.into(),
         Err(ending) => {
-            let _ = writeln!(std::io::stderr(), "sluiced: {ending}");
+            let _ = writeln!(std::io::stderr(), "sluiced: {}", cut_long_words(&ending.to_string()));
             ending.exit.into()
         }
     }

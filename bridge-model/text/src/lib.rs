@@ -81,6 +81,24 @@ impl fmt::Display for Shortened<'_> {
     }
 }
 
+/// `message`, with any overlong input that it repeats cut short.
+#[must_use]
+pub fn cut_long_words(message: &str) -> String {
+    /// More than any name, usual path or excerpt of a line.
+    const WORD_CHARS_MAX: usize = 512;
+
+    let mut shown = String::new();
+    for piece in message.split_inclusive([' ', '\n']) {
+        let word = piece.trim_end_matches([' ', '\n', ':']);
+        if word.chars().count() > WORD_CHARS_MAX {
+            shown.extend([&Shortened(word).to_string(), &piece[word.len()..]]);
+        } else {
+            shown.push_str(piece);
+        }
+    }
+    shown
+}
+
 fn head(text: &str) -> &str {
     text.char_indices().nth(QUOTE_CHARS_MAX).map_or(text, |(end, _)| &text[..end])
 }

@@ -1,6 +1,7 @@
 //! Errors of the model as the API says them.
 
 use bridge_model::site::{SiteError, SiteErrors};
+use bridge_model::text::cut_long_words;
 use bridge_model::types::Revision;
 use proto::failure::{BadField, Failure, MESSAGE_LIMIT, VIOLATION_LIMIT};
 use proto::v1::ErrorReason;
@@ -21,8 +22,11 @@ pub fn site(errors: &SiteErrors) -> Failure {
 
 /// There is no such object.
 pub fn not_found(object: &str) -> Failure {
-    Failure::new(ErrorReason::ResourceNotFound, format!("{object} does not exist"))
-        .with("object", &object)
+    Failure::new(
+        ErrorReason::ResourceNotFound,
+        format!("{} does not exist", cut_long_words(object)),
+    )
+    .with("object", &object)
 }
 
 /// The site file is an edit of revision `began`, and the site has changed since.
@@ -47,4 +51,15 @@ pub(super) fn nothing_on_trial(remedy: &str) -> Failure {
              a confirmation timeout: {remedy}"
         ),
     )
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn an_overlong_name_leaves_room_for_the_cause() {
+        let status = tonic::Status::from(not_found(&"x".repeat(100_000)));
+        assert!(status.message().ends_with("(100000 bytes) does not exist"), "{status}");
+    }
 }
