@@ -21,8 +21,10 @@ impl LogVersion {
     pub const V1: Self = Self(1);
     /// Release 0.2.0.
     pub const V2: Self = Self(2);
+    /// Release 0.3.0.
+    pub const V3: Self = Self(3);
     /// The newest version that this build can apply.
-    pub const NEWEST: Self = Self::V2;
+    pub const NEWEST: Self = Self::V3;
 
     /// The version with this number. Release 0.1.0 announces none, which reads as 0.
     pub const fn from_wire(number: u32) -> Self {
