@@ -21,6 +21,14 @@ impl<T> Inbox<T> {
         self.0.lock().push(item);
     }
 
+    /// Puts something in, or drops it if `limit` items are waiting.
+    pub fn offer(&self, item: T, limit: usize) {
+        let mut items = self.0.lock();
+        if items.len() < limit {
+            items.push(item);
+        }
+    }
+
     /// Takes out what is there, oldest first.
     pub fn take(&self) -> Vec<T> {
         self.0.try_lock().map_or_else(Vec::new, |mut items| std::mem::take(&mut *items))

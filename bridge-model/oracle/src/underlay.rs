@@ -8,6 +8,7 @@ use bridge_model::topology::TunnelKind;
 use bridge_model::types::{InterfaceId, Priority, Tpid, VlanTag};
 use wire::bfd;
 use wire::ethernet::{HEADER_LEN, Header, TAG_LEN};
+use wire::host_message::{self, Carrier};
 use wire::ip::{
     Datagram, IpError, PROTOCOL_GRE, PROTOCOL_ICMP, PROTOCOL_ICMPV6, PROTOCOL_IPV6_FRAGMENT,
     PROTOCOL_UDP, Packet,
@@ -36,8 +37,8 @@ pub(super) enum Side<'a> {
 enum Verdict<'f> {
     /// For a protocol of ours. The kernel gets it too, if it owns the addresses.
     Protocol(PuntReason),
-    /// Liveness of a peer: ours, whoever owns the addresses.
-    Liveness,
+    /// BFD or a host message: ours, whoever owns the addresses.
+    Consumed(PuntReason),
     /// Not ours. The kernel gets it; without, it is dropped for this.
     NotOurs(DropReason),
     /// A fragment of a packet for us.
@@ -106,7 +107,7 @@ impl Site {
             Verdict::Fragment => {
                 Ok(Received::Fragment(link.kernel.map(|kernel| self.pass(transit, kernel, &[]))))
             }
-            Verdict::Liveness => done(Outcome::Consumed(PuntReason::Bfd)),
+            Verdict::Consumed(reason) => done(Outcome::Consumed(reason)),
             Verdict::Protocol(reason) => match link.kernel {
                 Some(kernel) => {
                     let outcome = self.pass(transit, kernel, &[]);
@@ -184,12 +185,21 @@ impl Site {
             (PROTOCOL_ICMP, IpAddr::V4(_)) | (PROTOCOL_ICMPV6, IpAddr::V6(_)) => {
                 Ok(Verdict::Protocol(PuntReason::UnderlayIcmp))
             }
+            _ if self.is_host_message(&packet) => Ok(Verdict::Consumed(PuntReason::HostMessage)),
             (PROTOCOL_UDP, _) => Ok(self.datagram(packet)),
             (PROTOCOL_GRE, _) if self.uses_gre() => {
                 Ok(Verdict::Tunnel(Outer { packet, datagram: None }))
             }
             _ => not_ours(DropReason::TunnelUnexpected),
         }
+    }
+
+    /// U7.
+    fn is_host_message(&self, packet: &Packet<'_>) -> bool {
+        host_message::parse(packet).is_some_and(|(carrier, _)| match carrier {
+            Carrier::Vxlan(port) => port == host_message::DEFAULT_PORT || self.expects_vxlan(port),
+            Carrier::Gre => true,
+        })
     }
 
     /// U8.
@@ -203,7 +213,7 @@ impl Site {
         if self.expects_vxlan(datagram.destination) {
             Verdict::Tunnel(Outer { packet, datagram: Some(datagram) })
         } else if is_bfd && is_watched() {
-            Verdict::Liveness
+            Verdict::Consumed(PuntReason::Bfd)
         } else {
             Verdict::NotOurs(DropReason::TunnelUnexpected)
         }

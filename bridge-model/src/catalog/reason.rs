@@ -335,6 +335,8 @@ pub enum PuntReason {
     Fragment,
     /// An IGMP or MLD query on the underlay.
     UnderlayMembership,
+    /// A datagram from the control plane of another Sluice host, on the underlay.
+    HostMessage,
 }
 
 impl PuntReason {
@@ -351,6 +353,7 @@ impl PuntReason {
         Self::LoopProbe,
         Self::Fragment,
         Self::UnderlayMembership,
+        Self::HostMessage,
     ];
     /// How many reasons there are.
     pub const COUNT: usize = Self::ALL.len();
@@ -369,6 +372,7 @@ impl PuntReason {
             Self::LoopProbe => "loop_probe",
             Self::Fragment => "fragment",
             Self::UnderlayMembership => "underlay_membership",
+            Self::HostMessage => "host_message",
         }
     }
 

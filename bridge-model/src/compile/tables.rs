@@ -22,7 +22,7 @@ use ipnet::IpNet;
 use super::{FloodGroup, FloodGroups, MirrorTable, PassingTable, Redirect, Standby};
 use crate::catalog::reason::{DropReason, PuntReason};
 use crate::lacp::GroupConfig;
-use crate::topology::{BfdTimers, Fragmentation, MacPolicy, SendsTo, TunnelDscp, VlanSet};
+use crate::topology::{BfdTimers, Fragmentation, MacPolicy, Route, SendsTo, TunnelDscp, VlanSet};
 use crate::types::{
     Fid, InterfaceId, MacAddr, MemberId, Name, PeerId, PortId, SegmentId, SharedMap, SharedVec,
     Tpid, UnderlayId, VlanId, Vni,
@@ -415,6 +415,10 @@ pub struct UnderlayTable {
     /// Every address of this host on the underlay: those of its links and its VTEP addresses. What is
     /// for another address is not for us, whatever link it came by.
     pub local: Vec<IpAddr>,
+    /// Its own VTEP addresses, without the anycast address.
+    pub vteps: Vec<IpAddr>,
+    /// Its static routes, for host messages to addresses that are no peers.
+    pub routes: Vec<Route>,
     /// By [`PeerId`].
     pub peers: SharedVec<PeerTable>,
     /// The bridges that this host has, by VNI.

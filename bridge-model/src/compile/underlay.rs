@@ -389,6 +389,8 @@ pub(super) fn update(local: &Local<'_>, numbering: &Numbering, table: &mut Under
     let ports: BTreeSet<u16> = vxlan.map(|zone| zone.udp_port).collect();
     table.links = links.collect();
     table.local = addresses.into_iter().collect();
+    table.vteps = host.vtep.addresses().collect();
+    table.routes.clone_from(&host.routes);
     table.peers = peers.collect();
     table.vxlan_ports = ports.into_iter().collect();
     table.reserved = Some(reserved::in_tunnels());

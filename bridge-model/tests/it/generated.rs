@@ -297,8 +297,8 @@ fn the_generators_reach_every_outcome_that_the_rules_know() {
         .filter(|reason| **reason != DropReason::GroupUnknown)
         .collect();
     assert!(missing.is_empty(), "never seen: {missing:?}");
-    // These zones neither reassemble nor join groups.
-    let elsewhere = [PuntReason::Fragment, PuntReason::UnderlayMembership];
+    // These zones neither reassemble nor join groups, and their hosts send no messages.
+    let elsewhere = [PuntReason::Fragment, PuntReason::UnderlayMembership, PuntReason::HostMessage];
     let generated = PuntReason::ALL.iter().filter(|one| !elsewhere.contains(*one));
     let missing: Vec<&PuntReason> =
         generated.filter(|reason| !consumed.contains_key(*reason)).collect();

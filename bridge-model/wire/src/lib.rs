@@ -11,6 +11,7 @@ pub mod checksum;
 pub mod ethernet;
 pub mod filter;
 pub mod fragment;
+pub mod host_message;
 pub mod icmp;
 pub mod inner;
 pub mod ip;

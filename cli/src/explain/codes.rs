@@ -200,6 +200,9 @@ pub(super) const fn consumed(reason: PuntReason) -> &'static str {
         PuntReason::UnderlayMembership => {
             "An IGMP or MLD query on the underlay: a switch or router asks which multicast groups this host listens to."
         }
+        PuntReason::HostMessage => {
+            "A message from another Sluice host on the underlay, such as a heartbeat."
+        }
         PuntReason::Bfd => {
             "A BFD control packet of a tunnel peer: `sluice tunnels` shows the session."
         }

@@ -72,6 +72,7 @@ impl Punts {
                     | PuntReason::UnderlayNeighbor
                     | PuntReason::UnderlayIcmp
                     | PuntReason::UnderlayMembership
+                    | PuntReason::HostMessage
                     | PuntReason::Bfd
                     | PuntReason::Fragment
                     | PuntReason::NeighborSuppressed => {}

@@ -1,6 +1,7 @@
 //! Shares [`failover::gateway::Gateway`] between the heartbeat, takeover, control and protocol threads, on the workers' clock.
 
 use std::collections::BTreeMap;
+use std::net::IpAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::thread::Thread;
@@ -20,6 +21,9 @@ use rte_rs::PriorityMutex;
 
 use crate::state::Shared;
 
+/// Maximum number of host messages that wait for the protocol thread.
+const MAX_OUTGOING: usize = 1024;
+
 /// See the module.
 #[derive(Debug)]
 pub struct Keeper {
@@ -35,6 +39,9 @@ pub struct Keeper {
     /// The heartbeat thread and the control thread.
     threads: OnceLock<(Leases, Thread)>,
     takeover: OnceLock<Thread>,
+    /// Host messages for the protocol thread to send.
+    outgoing: Inbox<(IpAddr, Vec<u8>)>,
+    protocols: OnceLock<Thread>,
 }
 
 impl Keeper {
@@ -52,6 +59,8 @@ impl Keeper {
             trunk_reports: Inbox::default(),
             threads: OnceLock::new(),
             takeover: OnceLock::new(),
+            outgoing: Inbox::default(),
+            protocols: OnceLock::new(),
         }
     }
 
@@ -162,6 +171,31 @@ impl Keeper {
     /// The reports of trunk probes that have come since the last call.
     pub fn take_trunk_reports(&self) -> Vec<probing::Report> {
         self.trunk_reports.take()
+    }
+
+    /// Registers the protocol thread, which sends the host messages.
+    pub fn attach_protocols(&self, thread: Thread) {
+        // Once in the life of a process.
+        let _ = self.protocols.set(thread);
+    }
+
+    /// Sends a [host message](wire::host_message) over the underlay, from this host's VTEP address. Does not wait, and
+    /// the message may be lost.
+    pub fn send_underlay(&self, to: IpAddr, payload: Vec<u8>) {
+        self.outgoing.offer((to, payload), MAX_OUTGOING);
+        if let Some(thread) = self.protocols.get() {
+            thread.unpark();
+        }
+    }
+
+    /// The host messages that are to be sent.
+    pub fn take_outgoing(&self) -> Vec<(IpAddr, Vec<u8>)> {
+        self.outgoing.take()
+    }
+
+    /// Dispatches a host message, on the protocol thread. Anybody on the underlay may have sent it.
+    pub fn receive_underlay(&self, from: IpAddr, payload: &[u8]) {
+        tracing::trace!(%from, len = payload.len(), "host message of an unknown kind");
     }
 
     /// A time in ticks of the workers' clock, rounded down.

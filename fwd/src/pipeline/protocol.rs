@@ -25,6 +25,8 @@ const ANSWERS_PER_SECOND: u64 = 1_000;
 const QUESTIONS_PER_SECOND: u64 = 2_000;
 /// ICMP and membership queries on the underlay, of one interface. It may come from anywhere.
 const MESSAGES_PER_SECOND: u64 = 1_000;
+/// Host messages of one interface: the heartbeats of all gateways, and the digests of a switchover.
+const HOST_MESSAGES_PER_SECOND: u64 = 20_000;
 /// Copies of ARP and neighbour discovery in bridges with `neighborSuppression`, of one interface.
 const NEIGHBORS_PER_SECOND: u64 = 1_000;
 /// LACP and markers of one member of an aggregation: a partner sends few of either, and the ring has
@@ -79,6 +81,7 @@ struct Budgets {
     answers: Budget,
     questions: Budget,
     messages: Budget,
+    host_messages: Budget,
     neighbors: Budget,
     aggregation: Budget,
 }
@@ -106,6 +109,7 @@ impl Protocol {
             answers: budget(ANSWERS_PER_SECOND),
             questions: budget(QUESTIONS_PER_SECOND),
             messages: budget(MESSAGES_PER_SECOND),
+            host_messages: budget(HOST_MESSAGES_PER_SECOND),
             neighbors: budget(NEIGHBORS_PER_SECOND),
             aggregation: budget(AGGREGATION_PER_SECOND),
         };
@@ -134,6 +138,7 @@ impl Protocol {
                 (&mut budgets.answers, SESSION_RESERVE)
             }
             PuntReason::UnderlayNeighbor => (&mut budgets.questions, RESERVE),
+            PuntReason::HostMessage => (&mut budgets.host_messages, RESERVE),
             _ => (&mut budgets.messages, RESERVE),
         };
         self.ring.slots() > reserve

@@ -11,6 +11,7 @@ use bridge_model::types::{Fid, MacAddr, VlanId};
 use wire::bfd::{PORT_MULTIHOP, PORT_SINGLE_HOP};
 use wire::bytes::array;
 use wire::ethernet::{ADDRESSES_LEN, HEADER_LEN, Header, TAG_LEN};
+use wire::host_message::{self, Carrier};
 use wire::inner::may_be_congested;
 use wire::ip::{
     Datagram, ECN_CONGESTED, IpError, PROTOCOL_GRE, PROTOCOL_ICMP, PROTOCOL_ICMPV6,
@@ -122,7 +123,7 @@ fn judge(
     if !is_ours(packet.source, packet.destination) {
         return to_kernel(not_ours);
     }
-    match packet.protocol {
+    let received = match packet.protocol {
         // U6
         PROTOCOL_IPV6_FRAGMENT if is_v6 => Ok(Received::Fragment),
         // U7
@@ -149,7 +150,21 @@ fn judge(
             from_gre(underlay, &packet, start).and_then(|inner| addressed(image, &packet, inner))
         }
         _ => to_kernel(DropReason::TunnelUnexpected),
+    };
+    // No bridge has the VNI of a host message, so tunnelled frames need not pay for this check.
+    if !matches!(received, Ok(Received::Tunnelled(_))) && is_host_message(underlay, &packet) {
+        return Ok(Received::Consumed(PuntReason::HostMessage));
     }
+    received
+}
+
+/// U7.
+#[cold]
+fn is_host_message(underlay: &UnderlayImage, packet: &Packet<'_>) -> bool {
+    host_message::parse(packet).is_some_and(|(carrier, _)| match carrier {
+        Carrier::Vxlan(port) => port == host_message::DEFAULT_PORT || underlay.is_vxlan(port),
+        Carrier::Gre => true,
+    })
 }
 
 /// A VTEP that should use the anycast address and sends to a host's own may have sent to its siblings too.

@@ -112,6 +112,7 @@ pub(crate) fn check_punts(bench: &mut Bench, outcome: &Outcome, frame: &[u8], at
                 PuntReason::UnderlayNeighbor
                 | PuntReason::UnderlayIcmp
                 | PuntReason::UnderlayMembership
+                | PuntReason::HostMessage
                 | PuntReason::Bfd
                 | PuntReason::Fragment,
             ),

@@ -376,6 +376,7 @@ const fn is_of_underlay(reason: PuntReason) -> bool {
         PuntReason::UnderlayNeighbor
             | PuntReason::UnderlayIcmp
             | PuntReason::UnderlayMembership
+            | PuntReason::HostMessage
             | PuntReason::Bfd
     )
 }

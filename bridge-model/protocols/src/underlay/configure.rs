@@ -45,6 +45,7 @@ impl Machine {
             .map(|link| (link.key, link))
             .collect();
         self.local.clone_from(&table.local);
+        self.messages.configure(table);
         self.adopt_neighbors(now, table, &old);
         self.adopt_addresses(now, &old);
         self.adopt_groups(now, table, &old);

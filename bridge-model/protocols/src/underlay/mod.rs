@@ -1,5 +1,5 @@
 //! The protocols that a host speaks on its underlay, without I/O: ARP, neighbour discovery, IGMP,
-//! MLD, ping, BFD, and the search for the path MTU.
+//! MLD, ping, BFD, host messages, and the search for the path MTU.
 //!
 //! [`Machine`] holds them all for one host. It gets frames and the time, and gives [`Action`]s:
 //!
@@ -30,6 +30,7 @@ mod discovery;
 mod echo;
 mod idle;
 mod membership;
+mod messages;
 mod neighbor;
 mod net;
 mod path_mtu;
@@ -47,6 +48,7 @@ use announce::Announcer;
 use configure::Leaving;
 use echo::Responders;
 use membership::Membership;
+use messages::Messages;
 use net::Net;
 use peer::Peer;
 use random::Random;
@@ -104,6 +106,13 @@ pub enum Action {
         /// In bytes.
         mtu: u16,
     },
+    /// A host message has arrived. Neither its source nor its payload is authenticated.
+    Message {
+        /// The source address.
+        from: IpAddr,
+        /// As given to [`Machine::send_message`].
+        payload: Vec<u8>,
+    },
     /// Somebody else uses one of our addresses. Said at most every ten seconds for each address.
     Conflict {
         /// The link where that was seen.
@@ -135,6 +144,7 @@ pub struct Machine {
     leaving: BTreeMap<IpAddr, Leaving>,
     /// See [`Self::set_idle`].
     idle: BTreeSet<Name>,
+    messages: Messages,
     schedule: Schedule<Timer>,
 }
 
@@ -170,6 +180,7 @@ impl Machine {
             by_address: BTreeMap::new(),
             leaving: BTreeMap::new(),
             idle: BTreeSet::new(),
+            messages: Messages::default(),
             schedule: Schedule::default(),
         }
     }

@@ -166,7 +166,7 @@ impl Net {
         crowd
     }
 
-    fn ask(&mut self, link: UnderlayId, ip: IpAddr, ask: Ask) {
+    pub(super) fn ask(&mut self, link: UnderlayId, ip: IpAddr, ask: Ask) {
         let question = self.link(link).and_then(|link| discovery::question(link, ip, ask));
         if let Some(frame) = question {
             self.send(link, frame);

@@ -63,6 +63,7 @@ impl Machine {
             }
         } else if self.local.contains(&packet.destination) {
             self.retry(now, link, packet.source);
+            self.receive_message(&packet);
             match packet.protocol {
                 PROTOCOL_ICMP | PROTOCOL_ICMPV6 => self.icmp(now, link, header.source, &packet),
                 PROTOCOL_UDP => self.datagram(now, &packet),
@@ -84,6 +85,9 @@ impl Machine {
                 }
                 // Whoever speaks as one of us gets no answer but that.
                 return;
+            }
+            if let Some(mac) = heard.mac {
+                self.message_hop_resolved(now, (link, ip), mac);
             }
             let is_new = self.net.heard(now, (link, ip), &heard, &mut self.random);
             let due = self.net.neighbors.get(&(link, ip)).and_then(super::neighbor::Neighbor::due);

@@ -120,6 +120,8 @@ fn machine_part(table: &UnderlayTable) -> UnderlayTable {
     UnderlayTable {
         links: table.links.clone(),
         local: table.local.clone(),
+        vteps: table.vteps.clone(),
+        routes: table.routes.clone(),
         peers: table.peers.clone(),
         groups: FloodGroups { joined: table.groups.joined.clone(), ..FloodGroups::default() },
         vxlan_ports: table.vxlan_ports.clone(),

@@ -107,14 +107,16 @@ impl Thread {
         rte_rs::sleep_precisely();
         // Others on the CPUs of the control plane compile, and scan tables; each turn here is short.
         self.statistics.scheduling = rte_rs::wake_promptly();
+        self.leases.attach_protocols(std::thread::current());
         while !self.follow_orders() {
             self.follow_links();
             let frames = self.take_frames();
             self.hand_over(self.clock.now());
+            self.send_messages();
             self.transmitter.announce();
             self.suppression.serve(self.clock.now());
             self.follow_time();
-            std::thread::sleep(if frames { NAP_BUSY } else { self.nap() });
+            std::thread::park_timeout(if frames { NAP_BUSY } else { self.nap() });
         }
         self.drain_lags();
         let now = self.clock.now();
@@ -332,7 +334,15 @@ impl Thread {
     }
 
     fn act(&mut self, now: Duration) {
-        self.underlay.act(now, &self.facts, &mut self.transmitter);
+        self.underlay.act(now, &self.facts, &mut self.transmitter, &self.leases);
+    }
+
+    fn send_messages(&mut self) {
+        for (to, payload) in self.leases.take_outgoing() {
+            let now = self.clock.now();
+            self.underlay.machine.send_message(now, to, &payload);
+            self.act(now);
+        }
     }
 
     /// Sends what aggregations have to say, and passes on what the control thread has to know.
@@ -355,6 +365,7 @@ impl Thread {
         while !self.lags.is_drained() && self.clock.now().saturating_sub(begin) < Timing::LAG_LEAVE
         {
             self.take_frames();
+            self.send_messages();
             self.follow_time();
             std::thread::sleep(NAP);
         }

@@ -15,6 +15,7 @@ use wire::ethernet::ADDRESSES_LEN;
 
 use super::transmitter::Transmitter;
 use super::{Facts, Report};
+use crate::drivers::failover::Keeper;
 use crate::state::protocols::Conflict;
 
 /// For how long a conflict is shown after it was last seen.
@@ -99,7 +100,13 @@ impl Underlay {
     }
 
     /// Does what the machine wants done.
-    pub(super) fn act(&mut self, now: Duration, facts: &Facts, transmitter: &mut Transmitter) {
+    pub(super) fn act(
+        &mut self,
+        now: Duration,
+        facts: &Facts,
+        transmitter: &mut Transmitter,
+        keeper: &Keeper,
+    ) {
         while let Some(action) = self.machine.poll() {
             match action {
                 Action::Send { link, frame } => send(transmitter, facts, link, &frame),
@@ -118,6 +125,7 @@ impl Underlay {
                     self.peer(Report::PeerDown { name: name.clone(), diagnostic }, &name);
                 }
                 Action::PathMtu { name, mtu } => self.report(Report::PathMtu { name, mtu }),
+                Action::Message { from, payload } => keeper.receive_underlay(from, &payload),
                 Action::Conflict { link, address, mac } => {
                     let Some(Some((_, link))) = facts.ports.get(link.index()) else {
                         continue;

@@ -1,0 +1,151 @@
+//! Sends and receives [host messages](wire::host_message), whatever BFD says, and also to addresses that are no peers.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bridge_model::compile::{Encapsulation, PathTable, UnderlayTable};
+use bridge_model::topology::Route;
+use bridge_model::types::{MacAddr, UnderlayId};
+use wire::host_message::{self, Carrier, DEFAULT_PORT};
+use wire::ip::{Datagram, Packet, is_host_address};
+
+use super::discovery::Ask;
+use super::net::LinkKey;
+use super::{Action, Machine};
+
+/// Maximum number of next hops that are resolved for messages only.
+const MAX_NEXT_HOPS: usize = 64;
+/// Minimum time between two requests for an unresolved next hop.
+const RETRY: Duration = Duration::from_millis(250);
+/// Time after which a resolved next hop is requested again, or evicted.
+const REFRESH: Duration = Duration::from_secs(5);
+
+#[derive(Clone, Debug, Default)]
+pub(super) struct Messages {
+    vteps: Vec<IpAddr>,
+    routes: Vec<Route>,
+    next_hops: BTreeMap<(LinkKey, IpAddr), NextHop>,
+}
+
+/// A next hop that no tunnel uses. It has no timer: only a message causes a request.
+#[derive(Clone, Debug, Default)]
+struct NextHop {
+    mac: Option<MacAddr>,
+    next_request: Duration,
+    /// The newest packet that waits for the MAC.
+    queued: Option<Vec<u8>>,
+}
+
+impl Messages {
+    pub(super) fn configure(&mut self, table: &UnderlayTable) {
+        self.vteps.clone_from(&table.vteps);
+        self.routes.clone_from(&table.routes);
+    }
+}
+
+impl Machine {
+    /// Sends a message from this host's VTEP address. Like any datagram it may be lost without notice.
+    pub fn send_message(&mut self, now: Duration, to: IpAddr, payload: &[u8]) {
+        if !is_host_address(to) || self.local.contains(&to) {
+            return;
+        }
+        let peer = self.by_address.get(&to).and_then(|&index| self.peers.get(index));
+        let carrier = match peer.map(|peer| peer.encapsulation) {
+            Some(Encapsulation::Gre) => Carrier::Gre,
+            Some(Encapsulation::Vxlan { port, .. }) => Carrier::Vxlan(port),
+            None => Carrier::Vxlan(DEFAULT_PORT),
+        };
+        let paths = match peer {
+            Some(peer) => peer.paths.iter().map(|path| path.table.clone()).collect(),
+            None => self.route(to),
+        };
+        let Some(path) = paths.iter().min_by_key(|path| !self.net.is_resolved(path)) else {
+            return;
+        };
+        let vtep = self.messages.vteps.iter().find(|vtep| vtep.is_ipv4() == to.is_ipv4());
+        let from = vtep.copied().or_else(|| self.net.link(path.link)?.source_for(to));
+        let Some(packet) = from.and_then(|from| host_message::build((from, to), carrier, payload))
+        else {
+            return;
+        };
+        if self.net.neighbors.contains_key(&(path.link, path.next_hop)) {
+            self.net.send_packet(path, &packet);
+        } else {
+            self.resolve_and_send(now, path, packet);
+        }
+    }
+
+    /// The paths to an address that is no peer. A controller supplies routes only for peers, so their routers are the
+    /// last resort.
+    fn route(&self, to: IpAddr) -> Vec<PathTable> {
+        if let Some(path) = self.connected(to) {
+            return vec![path];
+        }
+        let usable = self.messages.routes.iter().filter_map(|route| {
+            let paths: Vec<_> = route.via.iter().filter_map(|via| self.connected(*via)).collect();
+            (route.to.contains(&to) && !paths.is_empty()).then_some((route.to.prefix_len(), paths))
+        });
+        let routers = self.net.routers.iter().map(|&(link, next_hop)| PathTable { link, next_hop });
+        usable.max_by_key(|(len, _)| *len).map_or_else(|| routers.collect(), |(_, paths)| paths)
+    }
+
+    /// The path to an address in the prefix of a link with carrier.
+    fn connected(&self, next_hop: IpAddr) -> Option<PathTable> {
+        let links = self.net.links.iter().filter(|link| link.has_carrier);
+        let prefixes = links.flat_map(|link| link.addresses.iter().map(|prefix| (link.id, prefix)));
+        let covering = prefixes.filter(|(_, prefix)| prefix.contains(&next_hop));
+        let (link, _) = covering.max_by_key(|(_, prefix)| prefix.prefix_len())?;
+        Some(PathTable { link, next_hop })
+    }
+
+    fn resolve_and_send(&mut self, now: Duration, path: &PathTable, packet: Vec<u8>) {
+        let Some(key) = self.net.link(path.link).map(|link| (link.key, path.next_hop)) else {
+            return;
+        };
+        let next_hops = &mut self.messages.next_hops;
+        if !next_hops.contains_key(&key) {
+            next_hops.retain(|_, next_hop| now < next_hop.next_request);
+            if next_hops.len() >= MAX_NEXT_HOPS {
+                return;
+            }
+        }
+        let next_hop = next_hops.entry(key).or_default();
+        if now >= next_hop.next_request {
+            next_hop.next_request = now + RETRY;
+            self.net.ask(path.link, path.next_hop, Ask::Everybody);
+        }
+        match next_hop.mac {
+            Some(mac) => self.net.send_packet_to(path.link, mac, &packet),
+            None => next_hop.queued = Some(packet),
+        }
+    }
+
+    /// ARP or ND has given the MAC of `ip`.
+    pub(super) fn message_hop_resolved(
+        &mut self,
+        now: Duration,
+        (link, ip): (UnderlayId, IpAddr),
+        mac: MacAddr,
+    ) {
+        let key = self.net.link(link).map(|link| (link.key, ip));
+        let Some(next_hop) = key.and_then(|key| self.messages.next_hops.get_mut(&key)) else {
+            return;
+        };
+        if let Some(packet) = next_hop.queued.take().filter(|_| now < next_hop.next_request) {
+            self.net.send_packet_to(link, mac, &packet);
+        }
+        next_hop.mac = Some(mac);
+        next_hop.next_request = now + REFRESH;
+    }
+
+    /// Delivers `packet` if it is an intact message.
+    pub(super) fn receive_message(&mut self, packet: &Packet<'_>) {
+        if let Some((carrier, payload)) = host_message::parse(packet)
+            && (carrier == Carrier::Gre || Datagram::checksum_is_correct(packet))
+        {
+            let message = Action::Message { from: packet.source, payload: payload.to_vec() };
+            self.net.actions.push_back(message);
+        }
+    }
+}
