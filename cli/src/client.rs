@@ -19,6 +19,7 @@ use proto::v1::gateway_events_client::GatewayEventsClient;
 use proto::v1::gateway_fabric_client::GatewayFabricClient;
 use proto::v1::gateway_interfaces_client::GatewayInterfacesClient;
 use proto::v1::gateway_lags_client::GatewayLagsClient;
+use proto::v1::gateway_recovery_client::GatewayRecoveryClient;
 use proto::v1::gateway_state_client::GatewayStateClient;
 use proto::v1::gateway_suppression_client::GatewaySuppressionClient;
 use proto::v1::gateway_trace_client::GatewayTraceClient;
@@ -203,6 +204,11 @@ impl Client {
     /// The part of the API that clears counters.
     pub(crate) fn counters(&self) -> GatewayCountersClient<Connection> {
         GatewayCountersClient::new(self.channel.clone())
+    }
+
+    /// The service for recovery by hand.
+    pub(crate) fn recovery(&self) -> GatewayRecoveryClient<Connection> {
+        GatewayRecoveryClient::new(self.channel.clone())
     }
 
     /// The part of the API that shows LAGs.

@@ -1,4 +1,4 @@
-//! What is signed or has a checksum: heartbeats, loop and trunk probes, switchover messages, tokens, certificates.
+//! What is signed or has a checksum: heartbeats, claims, loop and trunk probes, switchover messages, tokens, certificates.
 //!
 //! A fuzzer cannot guess a MAC, so the input is sealed here with the right key, as a member would.
 
@@ -8,6 +8,7 @@ use bridge_model::key::ClusterKey;
 use bridge_model::types::{MacAddr, Tpid};
 use cluster_security::identity::{self, ClientIdentity, MemberIdentity};
 use cluster_security::token::{ApiToken, JOIN_PREFIX, JoinToken};
+use failover::claims::Claim;
 use failover::heartbeat::Heartbeat;
 use failover::probing;
 use failover::switchover::digest;
@@ -32,6 +33,7 @@ pub fn sealed(input: &[u8]) -> Outcome {
     let text = String::from_utf8_lossy(input);
     let read = [
         heartbeat(&sealed, &key),
+        claim(&sealed, &key),
         probe(&sealed, &key),
         trunk_probe(&sealed, &key),
         trunk_report(&sealed, &key),
@@ -58,6 +60,13 @@ fn with_checksum(content: &[u8]) -> String {
 fn heartbeat(sealed: &[u8], key: &ClusterKey) -> Option<()> {
     let heartbeat = Heartbeat::open(sealed, key).ok()?;
     assert_eq!(Heartbeat::open(&heartbeat.seal(key), key), Ok(heartbeat));
+    Some(())
+}
+
+/// A claim is read whatever its seal, so an end host reaches all of the parser.
+fn claim(sealed: &[u8], key: &ClusterKey) -> Option<()> {
+    let claim = Claim::open(sealed, Some(key))?.claim;
+    assert_eq!(Claim::open(&claim.seal(None), None).map(|again| again.claim), Some(claim));
     Some(())
 }
 

@@ -91,6 +91,7 @@ fn the_descriptor_set_names_every_file_it_needs_and_every_service() {
         "GatewayFabric",
         "GatewayInterfaces",
         "GatewayLags",
+        "GatewayRecovery",
         "GatewayState",
         "GatewaySuppression",
         "GatewayTrace",

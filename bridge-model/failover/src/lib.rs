@@ -13,7 +13,8 @@
 //!
 //! * [`member::Member`] holds and arbitrates leases, on the heartbeat thread.
 //! * [`coordinator::Coordinator`] follows the log and proposes the next assignment.
-//! * [`gateway::Gateway`] decides what this host forwards, until when, and what it announces.
+//! * [`gateway::Gateway`] decides what this host forwards, until when, and what it announces. Its [`claims`]
+//!   cover what leases cannot.
 //!
 //! [`probing::Prober`] finds trunks that have carrier and pass nothing, [`switchover::Relay`] handles single frames
 //! during a switchover, [`spof`] finds single points of failure, and [`Timing`] holds the timers.
@@ -23,6 +24,7 @@
 
 pub mod announce;
 pub mod assignment;
+pub mod claims;
 pub mod coordinator;
 pub mod gateway;
 pub mod heartbeat;

@@ -140,6 +140,16 @@ impl Timing {
     /// Trunk probes: a withdrawal doubles the hold-down of the next one for this long.
     pub const PROBE_RECORD: Duration = ms(600_000);
 
+    /// Claims: a gateway that has sent none for this long is silent.
+    pub fn claim_hold(&self) -> Duration {
+        ms(1000) + self.slack * 2
+    }
+
+    /// Claims: how long a VID waits for a lease before a gateway adopts it. A new assignment takes less.
+    pub fn vacancy(&self) -> Duration {
+        self.grace + self.steady
+    }
+
     /// Trunk probes: the time between two rounds.
     pub fn probe_round(&self) -> Duration {
         ms(50) + self.slack / 4

@@ -118,6 +118,11 @@ conditions! {
         effect: "New connections that depend on it fail, from remote clients or between members. A host that is cut off keeps forwarding with the last site it knew.",
         remedy: "Do what the message says.",
         details: "While the expiry cuts this host off, NO_LEADER and MEMBER_SILENT are not reported. See docs/ops/security.md.";
+    ForwarderConflict = "FORWARDER_CONFLICT", Error,
+        meaning: "A gateway that is not in step with this cluster wants to forward the same VLANs.",
+        effect: "One of the two has yielded, so no frame is doubled. Hosts that send to the one that has yielded do not reach these VLANs.",
+        remedy: "Decide which cluster stays. Join the other gateway to it (\"Replace a host\" in docs/ops/cluster.md), or stop it, or remove these VLAN links from its site.",
+        details: "Typical causes are a gateway that has lost its state folder, a cloned disk, and hosts that return after their cluster was founded anew. Both gateways report the condition.";
     NoLeader = "NO_LEADER", Error,
         meaning: "The cluster has no leader, because a majority of the voters cannot reach each other.",
         effect: "Changes are refused until there is a leader. Forwarding continues unless LEASE_LOST is also reported.",
@@ -208,6 +213,15 @@ conditions! {
         meaning: "The controller names peers or MACs in a VNI that no bridge on this host has.",
         effect: "They are kept, and used as soon as a bridge has the VNI.",
         remedy: "Set `vni` on the bridge that is meant, or take this host out of that network in the controller.";
+    ForwardingAlone = "FORWARDING_ALONE", Warning,
+        meaning: "An operator has told this gateway to forward without the other members.",
+        effect: "It forwards every VLAN that no other gateway claims, without a lease and without a backup.",
+        remedy: "Start the other members, which ends this by itself. `sluice cluster forward-alone --undo` ends it now.";
+    ClaimUnverified = "CLAIM_UNVERIFIED", Warning,
+        meaning: "Frames on a trunk say that another gateway forwards VLANs of this host, and the underlay does not confirm it.",
+        effect: "This host stops no VLAN for them. If the other gateway is real, frames may be doubled.",
+        remedy: "Find the sender: `sluice capture` on the trunk shows frames to 224.0.0.254. If it is a gateway, repair the underlay between the two, or remove the VLAN links from one.",
+        details: "An end host can forge such frames. They only keep a starting gateway without a witness from opening a VLAN, which the message calls yielded; `sluice cluster forward-alone` overrides that.";
     FabricMacDuplicate = "FABRIC_MAC_DUPLICATE", Warning,
         meaning: "For ten seconds the controller has placed a MAC behind an external VTEP, while it is on a port of this host.",
         effect: "Frames for the MAC go to its static entry, or else to where it was seen last.",
@@ -360,10 +374,10 @@ conditions! {
         remedy: "Follow the remedy that `sluice status` or `sluice describe` gives for the object. If the object is unused on purpose, do nothing.",
         details: "A site may hold such objects on purpose, so this does not change the exit code of `sluice status`. The warnings are listed in docs/ops/site-file.md.";
     NoFailover = "NO_FAILOVER", Info,
-        meaning: "A gateway bridge has trunks on several hosts, but the cluster lacks the three arbiters that fail-over needs.",
-        effect: "If a host fails, the VLANs that it forwards stop until it is back.",
+        meaning: "A gateway bridge has trunks on several hosts, but the cluster lacks the three arbiters that tell a dead gateway from one that is cut off.",
+        effect: "If a gateway crashes, its VLANs stop until it is back. They do move when its trunk fails, or when it is drained or stopped.",
         remedy: "Add a witness on a third machine: `sluice cluster token --join witness`.",
-        details: "Two hosts cannot tell a dead peer from a broken link. That takes a third member, which need not forward anything.";
+        details: "A witness forwards nothing and needs no DPDK. Without one, see `failoverWithoutWitness` in docs/ops/failover.md.";
     SingleFailure = "SINGLE_FAILURE", Info,
         meaning: "A VLAN has a single point of failure: the loss of one host, one trunk or one arbiter would stop it.",
         effect: "None yet.",

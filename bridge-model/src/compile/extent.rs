@@ -206,6 +206,7 @@ pub(super) fn has_same_structure(old: Inputs<'_>, site: &Topology, view: &HostVi
         lags_up,
         lags_left,
         withdrawn_trunks,
+        verdicts: _,
         peers_down: _,
         path_mtus: _,
         shut: _,

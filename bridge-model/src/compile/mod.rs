@@ -23,6 +23,7 @@ mod standby;
 mod tables;
 mod transit;
 mod underlay;
+mod verdict;
 mod view;
 mod watched;
 
@@ -47,6 +48,7 @@ pub use tables::{
     TransitClasses, UnderlayLinkTable, UnderlayTable, VidClasses, VniTable,
 };
 pub use transit::{TransitGap, TransitGaps};
+pub use verdict::{Verdict, Verdicts};
 pub use view::{HostView, InterfaceView, Leases, Link, Shut};
 pub use watched::{Hashed, Watch, Watched, probe_source};
 

@@ -1,9 +1,9 @@
-//! Which hosts may forward a VLAN: what leases say or, without any, whom the site elects.
+//! Which hosts may forward a VLAN: what leases say or, without any, whom the site elects. Claims overrule both.
 
 use std::collections::{BTreeMap, BTreeSet};
 
 use super::elected::{self, Elected, Tree, Trunks};
-use super::{HostView, Leases, PassingRole};
+use super::{HostView, Leases, PassingRole, Verdict};
 use crate::assignment::{Line, Table};
 use crate::replicated::NodeId;
 use crate::topology::{LinkKey, RedundancyMode, Topology, VlanSet};
@@ -19,6 +19,45 @@ pub(super) struct Rights<'a> {
     shared: BTreeMap<&'a Name, Trunks<'a>>,
     /// The hosts to which the cluster may give rights, each by its trunks.
     eligible: BTreeMap<&'a Name, Trunks<'a>>,
+    claimed: BTreeMap<&'a Name, Claimed<'a>>,
+}
+
+/// What the claims say of a gateway bridge.
+#[derive(Debug, Default)]
+struct Claimed<'a> {
+    /// No entitlement opens these VIDs here.
+    closed: VlanSet,
+    verdict: Option<&'a Verdict>,
+}
+
+impl<'a> Claimed<'a> {
+    fn new(topology: &Topology, view: &'a HostView, gateway: &Name, trunks: &Trunks<'_>) -> Self {
+        let Some(verdicts) = &view.verdicts else { return Self::default() };
+        let (mut own, mut others) = (VlanSet::default(), VlanSet::default());
+        for (trunk, host) in trunks {
+            let carried = if **host == view.host { &mut own } else { &mut others };
+            carried.add(&topology.carried_vids(trunk));
+        }
+        let verdict = verdicts.get(gateway);
+        let closed = verdict.unwrap_or(&Verdict::default()).closed(&own.intersection(&others));
+        Self { closed, verdict }
+    }
+
+    fn adopter(&self, vid: VlanId) -> Option<&'a Name> {
+        self.verdict?.adopter(vid)
+    }
+
+    fn changes_since(&self, old: &Self) -> VlanSet {
+        let mut vids = old.closed.difference(&self.closed);
+        vids.add(&self.closed.difference(&old.closed));
+        for (one, other) in [(self, old), (old, self)] {
+            for (host, adopted) in one.verdict.into_iter().flat_map(|verdict| &verdict.adopted) {
+                let same = other.verdict.map(|verdict| verdict.adopted_by(host));
+                vids.add(&adopted.difference(&same.unwrap_or_default()));
+            }
+        }
+        vids
+    }
 }
 
 /// What the cluster says of a gateway bridge.
@@ -115,8 +154,10 @@ impl<'a> Rights<'a> {
             granted: BTreeMap::new(),
             shared: BTreeMap::new(),
             eligible: BTreeMap::new(),
+            claimed: BTreeMap::new(),
         };
         for (gateway, trunks) in elected::candidates(topology) {
+            rights.claimed.insert(gateway, Claimed::new(topology, view, gateway, &trunks));
             if let Some(leases) = &view.leases {
                 rights.granted.insert(gateway, Granted::new(leases, gateway));
                 rights.eligible.insert(gateway, trunks.clone());
@@ -139,19 +180,36 @@ impl<'a> Rights<'a> {
         if !was.eq(is) {
             return None;
         }
-        let granted = self.granted.iter();
-        granted
-            .map(|(&gateway, now)| {
-                Some((gateway.clone(), now.changes_since(old.granted.get(gateway)?)))
-            })
-            .collect()
+        let changes = |(&gateway, claimed): (&&Name, &Claimed<'a>)| {
+            let mut vids = claimed.changes_since(old.claimed.get(gateway)?);
+            if let Some(granted) = self.granted.get(gateway) {
+                vids.add(&granted.changes_since(old.granted.get(gateway)?));
+            }
+            Some((gateway.clone(), vids))
+        };
+        self.claimed.iter().map(changes).collect()
     }
 
     /// Whether `host` forwards any VLAN, or may come to.
     pub(super) fn involves(&self, host: &Name) -> bool {
         let eligible = self.eligible.values().flatten().map(|(_, host)| *host);
         let granted = self.granted.values().flat_map(Granted::hosts);
+        let mut verdicts = self.claimed.values().filter_map(|claimed| claimed.verdict);
         eligible.chain(granted).chain(self.elected.hosts()).any(|one| one == host)
+            || verdicts.any(|verdict| verdict.adopted.contains_key(host))
+    }
+
+    fn adopter(&self, gateway: &Name, vid: VlanId) -> Option<&'a Name> {
+        self.claimed.get(gateway)?.adopter(vid)
+    }
+
+    fn is_closed(&self, gateway: &Name, vid: VlanId) -> bool {
+        self.claimed.get(gateway).is_some_and(|claimed| claimed.closed.contains(vid))
+    }
+
+    /// Whether claims decide a VLAN, so that a fail-over by leases must not change it.
+    pub(super) fn is_overruled(&self, gateway: &Name, vid: VlanId) -> bool {
+        self.is_closed(gateway, vid) || self.adopter(gateway, vid).is_some()
     }
 
     /// Whether this host may forward `vid` of a gateway bridge.
@@ -162,16 +220,17 @@ impl<'a> Rights<'a> {
     /// The host that forwards `vid` of a gateway bridge, as far as this one knows: it knows of itself
     /// whether it does. If it should and does not, its backup is about to.
     pub(super) fn holder(&self, gateway: &'a Name, vid: VlanId) -> Option<&'a Name> {
-        match self.granted.get(gateway) {
-            Some(granted) if granted.is_open(vid) => Some(self.here),
+        let may_open = !self.is_closed(gateway, vid);
+        self.adopter(gateway, vid).or_else(|| match self.granted.get(gateway) {
+            Some(granted) if may_open && granted.is_open(vid) => Some(self.here),
             Some(granted) => granted.holders(vid).find(|host| *host != self.here),
-            None => self.elected.holder(gateway, vid),
-        }
+            None => self.elected.holder(gateway, vid).filter(|host| may_open || *host != self.here),
+        })
     }
 
     /// What this host has to do with a VID that passes from one host to another.
     pub(super) fn passing(&self, gateway: &Name, vid: VlanId) -> Option<PassingRole> {
-        self.granted.get(gateway)?.role(vid, self.here)
+        self.granted.get(gateway).filter(|_| !self.is_overruled(gateway, vid))?.role(vid, self.here)
     }
 
     /// The host that forwarded a VID before it passed to another one just now.
@@ -189,7 +248,8 @@ impl<'a> Rights<'a> {
         vid: VlanId,
     ) -> impl Iterator<Item = &'a Name> {
         let granted = self.granted.get(gateway).into_iter().flat_map(move |g| g.holders(vid));
-        granted.chain(self.elected.holder(gateway, vid)).chain(self.sharing(gateway, vid))
+        let holders = self.adopter(gateway, vid).into_iter().chain(granted);
+        holders.chain(self.elected.holder(gateway, vid)).chain(self.sharing(gateway, vid))
     }
 
     /// The hosts that forward `vid` of a gateway bridge or may come to, whatever leases there are now.

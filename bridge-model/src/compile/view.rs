@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::Learned;
+use super::{Learned, Verdicts};
 use crate::assignment::{Assignment, Assignments};
 use crate::catalog::reason::DropReason;
 use crate::replicated::NodeId;
@@ -103,6 +103,8 @@ pub struct HostView {
     /// Hosts that are elected only where no other host carries a VLAN: see
     /// [`Assignment::passed_over`](crate::assignment::Assignment::passed_over).
     pub passed_over: BTreeSet<Name>,
+    /// What the claims of gateways change about that; `None` for a compile that no worker runs.
+    pub verdicts: Option<Verdicts>,
     /// Aggregations that frames can be sent by. A trunk on another is as good as without carrier.
     pub lags_up: BTreeSet<Name>,
     /// Aggregations over several hosts that this one is about to leave: what still comes by them is taken, and
@@ -152,6 +154,7 @@ impl HostView {
             path_mtus: BTreeMap::new(),
             leases: None,
             passed_over: BTreeSet::new(),
+            verdicts: None,
             lags_up: BTreeSet::new(),
             lags_left: BTreeSet::new(),
             withdrawn_trunks: BTreeSet::new(),

@@ -100,6 +100,7 @@ fn of_object(object: &Object) -> LogVersion {
         .max(of_seed(object))
         .max(of_fabric(object))
         .max(of_trunk_probes(object))
+        .max(of_witnessless_failover(object))
         .max(of_outer_headers(object))
         .max(of_mac_policy(object))
         .max(of_mirror(object))
@@ -142,6 +143,12 @@ fn of_fabric(object: &Object) -> LogVersion {
         _ => false,
     };
     if is_newer { LogVersion::V2 } else { LogVersion::V1 }
+}
+
+fn of_witnessless_failover(object: &Object) -> LogVersion {
+    let is_newer =
+        matches!(object.bare(), Object::GatewayBridge(gateway) if gateway.failover_without_witness);
+    if is_newer { LogVersion::V3 } else { LogVersion::V1 }
 }
 
 fn of_trunk_probes(object: &Object) -> LogVersion {

@@ -183,6 +183,10 @@ site_keys! {
         /// up while the switch passes nothing gives up its VLANs, and a VLAN that a switch port lacks is reported.
         trunk_probes: bool = false => Key::new("trunkProbes", BOOL)
             .note("See [Trunk probes](trunk-probes.md).");
+        /// In a site without a witness: a gateway takes over the VLANs of another that is silent on management,
+        /// underlay and trunk alike. If that gateway is only cut off, both forward.
+        failover_without_witness: bool = false => Key::new("failoverWithoutWitness", BOOL)
+            .note("See [Two gateways](failover.md#two-gateways-without-a-witness).");
         /// The administrative state. While it is `down`, frames are dropped as admin_down.
         admin: AdminState = AdminState::Up => Key::new("admin", ADMIN);
         /// Exceptions for reserved destination addresses, which are dropped as `reserved` otherwise.

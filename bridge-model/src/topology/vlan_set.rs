@@ -65,6 +65,12 @@ impl VlanSet {
         }
     }
 
+    /// The members of either set.
+    #[must_use]
+    pub fn union(&self, other: &Self) -> Self {
+        Self(Box::new(std::array::from_fn(|word| self.0[word] | other.0[word])))
+    }
+
     /// The members that another set has, too.
     #[must_use]
     pub fn intersection(&self, other: &Self) -> Self {

@@ -31,6 +31,12 @@ pub(crate) enum Cluster {
         #[arg(short, long)]
         yes: bool,
     },
+    /// Let this gateway forward all its VLANs while the other members are down; ends when they are back
+    ForwardAlone {
+        /// End it now
+        #[arg(long)]
+        undo: bool,
+    },
     /// Transfer the leadership to another voter
     TransferLeader {
         /// The name of the voter [default: the most up-to-date one]

@@ -1,15 +1,15 @@
-//! `sluice drain` and `sluice undrain`.
+//! `sluice drain`, `sluice undrain` and `sluice cluster forward-alone`.
 
 use std::fmt::Write as _;
 use std::io::Write;
 
-use proto::v1::{DrainHostRequest, UndrainHostRequest};
+use proto::v1::{DrainHostRequest, ForwardAloneRequest, UndrainHostRequest};
 
 use crate::args::{Drain, Undrain};
 use crate::client::Client;
 use crate::exit::Exit;
 use crate::failure::Failure;
-use crate::output::{Output, Report};
+use crate::output::{Output, Report, vid_ranges};
 
 /// Has other hosts forward instead; exit code 7 if some VLAN is still with the host.
 pub(super) async fn drain<W: Write>(
@@ -56,5 +56,36 @@ pub(super) async fn undrain<W: Write>(
         )
     };
     out.report(&Report { value: &answer, names: vec![name.clone()], text })?;
+    Ok(Exit::Ok)
+}
+
+/// Lets the host that answers forward without the other members, or takes that back.
+pub(super) async fn forward_alone<W: Write>(
+    client: &Client,
+    undo: bool,
+    out: &mut Output<W>,
+) -> Result<Exit, Failure> {
+    let mut service = client.recovery();
+    let task = if undo { "stop forwarding alone" } else { "forward alone" };
+    let answer = client.call(task, service.forward_alone(ForwardAloneRequest { undo })).await?;
+    let host = &answer.host;
+    let mut text = if undo {
+        format!("{host} no longer forwards alone\n")
+    } else {
+        format!(
+            "{host} forwards alone until the other members are back, which may start at any time\n"
+        )
+    };
+    for vlans in &answer.vlans {
+        let vids = vid_ranges(&vlans.vids);
+        _ = writeln!(text, "  VLANs of {} that it has taken over: {vids}", vlans.gateway_bridge);
+    }
+    for note in &answer.notes {
+        _ = writeln!(text, "  {note}");
+    }
+    if !undo {
+        text.push_str("  to end it earlier: `sluice cluster forward-alone --undo`\n");
+    }
+    out.report(&Report { value: &answer, names: vec![host.clone()], text })?;
     Ok(Exit::Ok)
 }

@@ -187,6 +187,7 @@ pub(crate) fn resources() -> Vec<Resource> {
         mode: gateway_bridge::Mode::StpTransparent.into(),
         transit: true,
         trunk_probes: false,
+        failover_without_witness: false,
         admin: up,
         reserved: vec![ReservedPolicy {
             address: "01:80:c2:00:00:21".to_owned(),

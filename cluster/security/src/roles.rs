@@ -46,6 +46,7 @@ const TABLE: &[(&str, ApiRole)] = &[
     ("/sluice.v1.GatewayFabric/ListFabricEntries", Viewer),
     ("/sluice.v1.GatewayFabric/AttachController", Admin),
     ("/sluice.v1.GatewayFabric/UpdateFabric", Admin),
+    ("/sluice.v1.GatewayRecovery/ForwardAlone", Admin),
     ("/sluice.v1.GatewayLags/ListLags", Viewer),
     ("/sluice.v1.GatewayInterfaces/AddInterfaces", Admin),
     ("/sluice.v1.GatewayInterfaces/RemoveInterfaces", Admin),

@@ -14,6 +14,7 @@ use std::time::Duration;
 use bridge_model::assignment::Incarnation;
 use bridge_model::key::ClusterKey;
 use bridge_model::replicated::NodeId;
+use failover::claims::Received;
 use failover::heartbeat::Format;
 use failover::member::{self, Member, Overview, Report};
 use failover::probing;
@@ -37,6 +38,9 @@ pub trait DataPlane: Send {
 
     /// Takes the digests of frames that an old forwarder has left.
     fn deliver(&mut self, frames: Vec<FrameDigest>);
+
+    /// Takes another gateway's claim.
+    fn deliver_claim(&mut self, claim: Received);
 
     /// Takes what a trunk of another host says of the trunk probes.
     fn deliver_trunk_report(&mut self, report: probing::Report);
@@ -63,6 +67,8 @@ pub enum Order {
     Format(Format),
     /// Send this member a report of trunk probes.
     TrunkReport(NodeId, Box<probing::Report>),
+    /// Send this member a sealed claim.
+    Claim(NodeId, Vec<u8>),
     /// An order for the machine itself.
     Member(member::Order),
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use bridge_model::key::ClusterKey;
 use bridge_model::replicated::NodeId;
+use failover::claims::Claim;
 use failover::heartbeat::{Format, Heartbeat, MAX_LEN};
 use failover::member::{self, Action, Event, Member, Overview};
 use failover::probing;
@@ -162,6 +163,12 @@ impl Thread {
                 }
                 continue;
             }
+            if let Some(claim) = Claim::open(bytes, Some(key)).filter(|claim| claim.is_authentic) {
+                if let Some(data_plane) = &mut self.data_plane {
+                    data_plane.deliver_claim(claim);
+                }
+                continue;
+            }
             match Heartbeat::open(bytes, key) {
                 Ok(heartbeat) => heartbeats.push(heartbeat),
                 Err(error) => tracing::debug!(%from, %error, "not a heartbeat of this cluster"),
@@ -188,6 +195,7 @@ impl Thread {
             }
             Order::Format(format) => (self.format, self.has_warned) = (format, false),
             Order::TrunkReport(to, report) => self.send([to], |key| report.seal(key)),
+            Order::Claim(to, payload) => self.send([to], |_| payload),
             Order::Member(order) => {
                 if let member::Order::Drill(gateway) = &order {
                     let gateway = gateway.as_ref().map(tracing::field::display);

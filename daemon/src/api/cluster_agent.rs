@@ -18,6 +18,7 @@ use bridge_model::topology::{Kind, RedundancyMode, VlanSet};
 use bridge_model::types::{Name, Revision};
 use cluster::api::MemberRefusal;
 use cluster::host::{Cluster, Heard, HeartbeatKey, Report, SILENCE, stranded};
+use failover::claims::Setting;
 use failover::gateway::Event;
 use failover::spof::{Finder, Missing};
 use proto::v1::ErrorReason;
@@ -84,7 +85,9 @@ fn unguarded(state: &Replicated) -> Vec<Name> {
     }
     let is_leased = |gateway: &Name| {
         let gateway = state.topology.gateway_bridges.get(gateway);
-        gateway.is_some_and(|gateway| gateway.mode == RedundancyMode::Lease)
+        gateway.is_some_and(|gateway| {
+            gateway.mode == RedundancyMode::Lease && !gateway.failover_without_witness
+        })
     };
     let several = hosts.into_iter().filter(|(name, hosts)| hosts.len() > 1 && is_leased(name));
     several.map(|(name, _)| name.clone()).collect()
@@ -203,6 +206,7 @@ impl Agent {
         }
         let names = state.members.iter().map(|member| (member.id, member.name.clone()));
         self.leases.handle(Event::Site(names.collect(), state.assignments.clone()));
+        self.leases.handle(Event::Set(Setting::Drained(self.is_drained(state))));
         // After a sudden end the store does not know at once that its last entries are decided. Until a
         // leader says so, what was decided last is what the site file is a copy of.
         if state.revision < self.shared.site().revision && !self.is_up_to_date() {
@@ -375,6 +379,8 @@ impl Agent {
         self.spare_unrelated_hosts(&state);
         let status = self.cluster.status();
         let reports = self.cluster.reports();
+        let has_legacy = reports.values().any(|heard| heard.report.log_version < LogVersion::V3);
+        self.leases.handle(Event::Set(Setting::LegacyMembers(has_legacy)));
         let others = state.members.iter().filter(|member| member.name != self.shared.host.name);
         let now = self.shared.now();
         let since = |name: &Name| self.members.get(name).copied().unwrap_or(now);

@@ -6,6 +6,7 @@ pub mod cluster_agent;
 pub mod interfaces;
 pub mod local_host;
 pub mod metrics;
+pub mod recovery;
 mod reload;
 pub mod service;
 
@@ -23,6 +24,7 @@ use proto::v1::gateway_events_server::GatewayEventsServer;
 use proto::v1::gateway_fabric_server::GatewayFabricServer;
 use proto::v1::gateway_interfaces_server::GatewayInterfacesServer;
 use proto::v1::gateway_lags_server::GatewayLagsServer;
+use proto::v1::gateway_recovery_server::GatewayRecoveryServer;
 use proto::v1::gateway_state_server::GatewayStateServer;
 use proto::v1::gateway_suppression_server::GatewaySuppressionServer;
 use proto::v1::gateway_trace_server::GatewayTraceServer;
@@ -32,14 +34,14 @@ use crate::api::interfaces::{Configured, InterfaceService, Registry};
 use crate::api::local_host::Local;
 use crate::api::reload::Reloader;
 use crate::api::service::{
-    CaptureService, CounterService, EventService, FabricService, LagService, StateService,
-    SuppressionService, TraceService,
+    CaptureService, CounterService, EventService, FabricService, LagService, RecoveryService,
+    StateService, SuppressionService, TraceService,
 };
 use crate::control::ControlHandle;
 use crate::state::Shared;
 
 /// The names of our services.
-const SERVICES: [&str; 9] = [
+const SERVICES: [&str; 10] = [
     "sluice.v1.GatewayCapture",
     "sluice.v1.GatewayState",
     "sluice.v1.GatewayEvents",
@@ -49,6 +51,7 @@ const SERVICES: [&str; 9] = [
     "sluice.v1.GatewayTrace",
     "sluice.v1.GatewayCounters",
     "sluice.v1.GatewayLags",
+    "sluice.v1.GatewayRecovery",
 ];
 /// How often a remote listener that cannot be served yet is tried again: whoever has made the host a
 /// member of a cluster goes on with the API at once.
@@ -75,6 +78,8 @@ pub struct Parts {
     pub cluster: Cluster,
     /// The interfaces that the host has started with.
     pub configured: Configured,
+    /// Forwarding without the other members.
+    pub recovery: Arc<recovery::Recovery>,
 }
 
 /// Serves the API on `socket`, and to remote clients at `address`. Call it within the runtime.
@@ -87,7 +92,7 @@ pub async fn serve(
     address: Option<SocketAddr>,
     socket: UnixListener,
 ) -> io::Result<Served> {
-    let Parts { shared, control, local, cluster, configured } = parts;
+    let Parts { shared, control, local, cluster, configured, recovery } = parts;
     let registry = Arc::new(Registry::new(Arc::clone(&shared), control.clone(), configured));
     let looked_at = Arc::clone(&shared);
     let routes = |config: &ConfigService| {
@@ -97,6 +102,7 @@ pub async fn serve(
         let suppression = SuppressionService::new(Arc::clone(&looked_at), config.clone());
         let counters = CounterService::new(Arc::clone(&looked_at), config.clone());
         let fabric = FabricService::new(Arc::clone(&looked_at), config.clone());
+        let recovery = RecoveryService::new(recovery, config.clone());
         let lags = LagService::new(Arc::clone(&looked_at));
         let state = StateService::new(looked_at, control, config.clone(), Arc::clone(&registry));
         let interfaces = InterfaceService::new(Arc::clone(&registry), config.clone());
@@ -106,6 +112,7 @@ pub async fn serve(
             .add_service(GatewayCountersServer::new(counters))
             .add_service(GatewayFabricServer::new(fabric))
             .add_service(GatewayLagsServer::new(lags))
+            .add_service(GatewayRecoveryServer::new(recovery))
             .add_service(GatewayInterfacesServer::new(interfaces))
             .add_service(GatewaySuppressionServer::new(suppression))
             .add_service(GatewayTraceServer::new(trace))

@@ -243,6 +243,7 @@ impl Control {
             }
             Command::SetInterfaces(wanted, reply) => self.set_interfaces(now, &wanted, reply),
             Command::Key(cluster, key) => {
+                self.failover.keeper.claims.set_key((*key).clone());
                 self.trunk_probes.set_key((*key).clone());
                 self.protection.set_key(cluster, *key);
             }
@@ -284,8 +285,10 @@ impl Control {
     }
 
     fn follow_punts(&mut self, now: Duration) {
-        let Self { punts, view, compiler, protection, trunk_probes, .. } = self;
-        let scopes = punts.take_frames(now, view, &compiler.slots, protection, trunk_probes);
+        let Self { punts, view, compiler, protection, trunk_probes, failover, .. } = self;
+        let claims = &failover.keeper.claims;
+        let scopes =
+            punts.take_frames(now, view, &compiler.slots, protection, trunk_probes, claims);
         let Some(first) = scopes.first() else { return };
         // Per-VLAN trees signal a change for each VLAN: all that came together is one flush.
         tracing::info!(scope = %first, further_scopes = scopes.len() - 1, "topology change in the fabric: MAC tables flushed");

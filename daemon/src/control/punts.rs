@@ -15,6 +15,8 @@ use rtrb::Consumer;
 use super::compiler::Compiler;
 use super::protection::PortProtection;
 use super::trunk_probes::TrunkProbes;
+use crate::drivers::claims::Mailbox;
+use crate::drivers::trunk_frames;
 use crate::state::Shared;
 use crate::state::workers::ticks_as_time;
 
@@ -46,6 +48,7 @@ impl Punts {
         slots: &CounterSlots,
         protection: &mut PortProtection,
         trunk_probes: &mut TrunkProbes,
+        claims: &Mailbox,
     ) -> Vec<Scope> {
         let mut scopes = Vec::new();
         for worker in 0..self.frames.len() {
@@ -62,7 +65,11 @@ impl Punts {
                     }
                     PuntReason::Lldp => self.take_lldp(now, slots, &frame),
                     PuntReason::LoopProbe => {
-                        if !trunk_probes.take(now, view, &frame) {
+                        let site = self.shared.site();
+                        let is_taken = trunk_frames::open(&site, &frame).is_some_and(|opened| {
+                            claims.take_frame(&opened) || trunk_probes.take(now, &opened)
+                        });
+                        if !is_taken {
                             protection.take_probe(now, &frame);
                         }
                     }

@@ -5,20 +5,19 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::catalog::reason::{DropReason, PuntReason};
-use bridge_model::compile::{HostView, Scope, probe_source};
+use bridge_model::compile::Scope;
 use bridge_model::key::ClusterKey;
-use bridge_model::topology::{Binding, Kind, ObjectRef, Topology, TrunkPort, VlanSet};
-use bridge_model::types::{IndividualMac, InterfaceId, Name, VlanId, VlanTag};
+use bridge_model::topology::{Kind, ObjectRef, Topology, VlanSet};
+use bridge_model::types::{IndividualMac, Name, VlanId};
 use failover::gateway::{self, Host};
 use failover::probing::{Action, Counters, Event, Probe, Prober, Readings, Sighting};
-use fwd::PuntFrame;
-use fwd::counters::{Owner, PortSlot, PortSnapshot};
+use fwd::counters::PortSnapshot;
 use wire::ethernet::Header;
 use wire::probe::Envelope;
 
 use super::Control;
 use crate::drivers::failover::Keeper;
-use crate::drivers::protocols::Outgoing;
+use crate::drivers::trunk_frames::{self, Opened, links_here, slot_of, vlan_of};
 use crate::state::conditions::Condition;
 use crate::state::interface::Interface;
 use crate::state::{Shared, SiteView};
@@ -75,17 +74,10 @@ impl TrunkProbes {
     }
 
     /// Takes a frame to the address of probes. False if it is no trunk probe of this cluster.
-    pub(super) fn take(&mut self, now: Duration, view: &HostView, frame: &PuntFrame) -> bool {
-        let Ok(header) = Header::parse(&frame.bytes) else { return false };
-        let body = wire::probe::body(&frame.bytes, &header);
-        let Some(probe) = body.and_then(|body| Probe::open(body, &self.key)) else { return false };
-        let site = self.shared.site();
-        let trunk = view.interface(frame.interface).and_then(|interface| {
-            let (host, interface) = (view.host.clone(), interface.name.clone());
-            site.topology.trunk_on(&Binding { host, interface })
-        });
-        if let Some(trunk) = trunk.filter(|trunk| vlan_of(trunk, &header) == Some(probe.vid)) {
-            self.prober.handle(now, Event::Probe(&trunk.name, probe));
+    pub(super) fn take(&mut self, now: Duration, frame: &Opened<'_>) -> bool {
+        let Some(probe) = Probe::open(frame.body, &self.key) else { return false };
+        if let Some((trunk, _)) = frame.arrival.filter(|(_, vid)| *vid == probe.vid) {
+            self.prober.handle(now, Event::Probe(trunk, probe));
         }
         true
     }
@@ -195,16 +187,6 @@ impl TrunkProbes {
         };
         self.prober.trunks().filter_map(of_trunk).collect()
     }
-
-    fn frame(&self, site: &SiteView, name: &Name, probe: &Probe) -> Option<Outgoing> {
-        let trunk = site.topology.trunks.get(name)?;
-        let interface = links_here(site, trunk).next()?;
-        let source = probe_source(site.view.interface(interface)?.mac);
-        let tag = VlanTag { tpid: trunk.tpid, tci: probe.vid.get() };
-        let tag = (trunk.untagged_vid() != Some(probe.vid)).then_some(tag);
-        let frame = Envelope::Quiet.frame(source, tag.as_slice(), &probe.seal(&self.key));
-        Some(Outgoing { interface, slot: slot_of(site, name).unwrap_or_default(), frame })
-    }
 }
 
 impl Control {
@@ -218,7 +200,13 @@ impl Control {
             }
             match action {
                 Action::Probe(trunk, probe) => {
-                    frames.extend(self.trunk_probes.frame(&self.shared.site(), &trunk, &probe));
+                    let (site, body) = (self.shared.site(), probe.seal(&self.trunk_probes.key));
+                    frames.extend(trunk_frames::build(
+                        &site,
+                        (&trunk, probe.vid),
+                        Envelope::Quiet,
+                        &body,
+                    ));
                 }
                 Action::Report(host, report) => self.failover.keeper.report_trunk(&host, report),
                 Action::Withdrawn(trunks) => {
@@ -252,30 +240,12 @@ impl Control {
     }
 }
 
-/// The VLAN that a trunk takes a frame with this header into.
-fn vlan_of(trunk: &TrunkPort, header: &Header) -> Option<VlanId> {
-    match header.outer.filter(|tag| tag.vid_raw() != 0) {
-        Some(tag) => VlanId::new(tag.vid_raw()).ok().filter(|_| tag.tpid == trunk.tpid),
-        None => trunk.native,
-    }
-}
-
 /// Whether a source that a bridge does not know cannot be one of its VMs.
 fn learns_every_vm(topology: &Topology, bridge: &Name) -> bool {
     let mut ports = topology.access_ports.values().filter(|port| port.bridge == *bridge);
     let bridge = topology.bridges.get(bridge);
     bridge.is_some_and(|bridge| bridge.mac_policy.learns() && bridge.mac_limit.is_none())
         && ports.all(|port| port.mac_policy.learns() && port.mac_limit.is_none())
-}
-
-fn slot_of(site: &SiteView, trunk: &Name) -> Option<PortSlot> {
-    site.slots.find(&Owner::Port(trunk.clone()))
-}
-
-fn links_here<'a>(site: &'a SiteView, trunk: &'a TrunkPort) -> impl Iterator<Item = InterfaceId> {
-    let links = site.topology.links_of_trunk(trunk).iter();
-    let here = links.filter(|link| link.host == site.view.host);
-    here.filter_map(|link| site.view.interface_id(&link.interface))
 }
 
 fn dropped(port: &PortSnapshot, reasons: &[DropReason]) -> u64 {

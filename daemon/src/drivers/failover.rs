@@ -11,7 +11,8 @@ use bridge_model::lacp::SharedLag;
 use bridge_model::types::Name;
 use cluster::inbox::Inbox;
 use cluster::leases::{DataPlane, Leases, Order};
-use failover::gateway::{Action, Cell, Event, Gateway, NEVER};
+use failover::claims::{Claim, Received, Run, Source};
+use failover::gateway::{Action, Cell, Event, Gateway, Host, NEVER};
 use failover::member::{self, Report};
 use failover::probing;
 use failover::switchover::digest::FrameDigest;
@@ -19,6 +20,7 @@ use failover::{Timing, Vids};
 use fwd::Live;
 use rte_rs::PriorityMutex;
 
+use crate::drivers::claims::Mailbox;
 use crate::state::Shared;
 
 /// Maximum number of host messages that wait for the protocol thread.
@@ -42,13 +44,17 @@ pub struct Keeper {
     /// Host messages for the protocol thread to send.
     outgoing: Inbox<(IpAddr, Vec<u8>)>,
     protocols: OnceLock<Thread>,
+    /// The way to the claims thread.
+    pub claims: Mailbox,
 }
 
 impl Keeper {
     /// For the workers of this host.
-    pub fn new(shared: &Shared, ticks_per_second: u64) -> Self {
+    pub fn new(shared: &Shared, run: Run, ticks_per_second: u64) -> Self {
         let now = duration(rte_rs::ticks(), ticks_per_second);
-        let gateway = PriorityMutex::new(Gateway::new(now, &shared.site().view));
+        let site = shared.site();
+        let host = Host { topology: &site.topology, view: &site.view };
+        let gateway = PriorityMutex::new(Gateway::new(now, run, host));
         let live = Arc::clone(shared.learning.lock().learner.live());
         Self {
             gateway,
@@ -61,6 +67,7 @@ impl Keeper {
             takeover: OnceLock::new(),
             outgoing: Inbox::default(),
             protocols: OnceLock::new(),
+            claims: Mailbox::default(),
         }
     }
 
@@ -110,7 +117,11 @@ impl Keeper {
                 self.store(deadlines);
             }
         }
+        let are_claims_due = gateway.claims().due().is_some_and(|due| due <= now);
         drop(gateway);
+        if are_claims_due {
+            self.claims.wake();
+        }
         let mut rest = Vec::new();
         for action in actions {
             match (action, self.threads.get()) {
@@ -168,6 +179,14 @@ impl Keeper {
         }
     }
 
+    /// Sends another gateway a sealed claim over the management network, if it is a member.
+    pub fn send_claim(&self, host: &Name, payload: Vec<u8>) {
+        let member = self.ask(|gateway| gateway.member(host));
+        if let Some((member, (heartbeats, _))) = member.zip(self.threads.get()) {
+            heartbeats.tell(Order::Claim(member, payload));
+        }
+    }
+
     /// The reports of trunk probes that have come since the last call.
     pub fn take_trunk_reports(&self) -> Vec<probing::Report> {
         self.trunk_reports.take()
@@ -195,6 +214,9 @@ impl Keeper {
 
     /// Dispatches a host message, on the protocol thread. Anybody on the underlay may have sent it.
     pub fn receive_underlay(&self, from: IpAddr, payload: &[u8]) {
+        if Claim::is_in(payload) {
+            return self.claims.take_payload(Source::Underlay(from), payload);
+        }
         tracing::trace!(%from, len = payload.len(), "host message of an unknown kind");
     }
 
@@ -204,7 +226,8 @@ impl Keeper {
         u64::try_from(ticks).unwrap_or(0)
     }
 
-    fn now(&self) -> Duration {
+    /// The time of the workers' clock.
+    pub fn now(&self) -> Duration {
         duration(rte_rs::ticks(), self.ticks_per_second)
     }
 
@@ -246,6 +269,10 @@ impl DataPlane for Reports {
         }
     }
 
+    fn deliver_claim(&mut self, claim: Received) {
+        self.keeper.claims.put(Source::Management, claim);
+    }
+
     fn deliver_trunk_report(&mut self, report: probing::Report) {
         self.keeper.trunk_reports.put(report);
     }
@@ -261,6 +288,7 @@ mod tests {
     fn keeper() -> Keeper {
         Keeper::new(
             &testing::shared("hosts: [{name: gw-a}]", &["p0"]),
+            Run(1),
             3 * testing::TICKS_PER_SECOND,
         )
     }

@@ -1,5 +1,6 @@
 //! Threads and I/O: each driver connects a state machine, a device or a file to the shared state.
 
+pub mod claims;
 pub mod devices;
 pub mod dpdk_log;
 pub mod events;
@@ -13,3 +14,4 @@ pub mod nic_link;
 pub mod protocols;
 pub mod site_store;
 pub mod transit;
+pub mod trunk_frames;

@@ -15,9 +15,12 @@ use std::thread::JoinHandle;
 use std::time::Duration;
 
 use ::protocols::suppression::Domains;
-use bridge_model::compile::{Compiled, HostView, InterfaceView, Leases, Link, Numbering, compile};
+use bridge_model::compile::{
+    Compiled, HostView, InterfaceView, Leases, Link, Numbering, Verdicts, compile,
+};
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, InterfaceId, Name};
+use failover::claims::Run;
 use fwd::counters::{CounterLayout, CounterSlots, Snapshot, counters};
 use fwd::mac::{Isa, MacTable, MacWriter, Seed};
 use fwd::{Image, Learner, LearnerOptions, WorkerParts, publication};
@@ -262,7 +265,7 @@ fn view(
     let interfaces = interfaces.iter().map(look).collect();
     // Who forwarded by leases may have been replaced since: it waits for one.
     let leases = store.needs_leases().then(Leases::none);
-    HostView { leases, ..HostView::new(host.clone(), interfaces) }
+    HostView { leases, verdicts: Some(Verdicts::new()), ..HostView::new(host.clone(), interfaces) }
 }
 
 fn random<const N: usize>() -> Result<[u8; N], Ending> {
@@ -346,7 +349,8 @@ fn assemble(
 
     let events = events::spawn(Arc::clone(&shared)).map_err(|why| error(&why))?;
     let learn = mac_learning::spawn(Arc::clone(&shared)).map_err(|why| error(&why))?;
-    let leases = Arc::new(Keeper::new(&shared, ticks_per_second));
+    let run = Run::new(Duration::from_millis(clock.wall().0), random_seed()?);
+    let leases = Arc::new(Keeper::new(&shared, run, ticks_per_second));
     let protocol = speak(&shared, &leases, links, (spawned.protocols, spawned.originators))?;
     let protection =
         PortProtection::new(Arc::clone(&shared), random_seed()?, random()?, compiled.watched);

@@ -8,6 +8,7 @@ use std::time::Duration;
 use bridge_model::replicated::MemberRole;
 use cluster::host::{Cluster, Options};
 use cluster::node::Timing;
+use failover::claims::Setting;
 use failover::gateway::{Action, Event};
 use failover::spof::Finder;
 use tokio::signal::unix::{Signal, SignalKind, signal};
@@ -15,6 +16,7 @@ use tokio::time::{Interval, MissedTickBehavior, interval};
 
 use crate::api::cluster_agent::Agent;
 use crate::api::local_host::Local;
+use crate::api::recovery::Recovery;
 use crate::api::{self, Served};
 use crate::drivers::fabric;
 use crate::drivers::failover::Keeper;
@@ -67,6 +69,8 @@ pub fn run(node_path: &Path) -> Result<(), Ending> {
         control_socket::listen(&engine.listeners.socket, engine.listeners.group.as_deref())
             .map_err(|why| error(&why))?;
     runtime.block_on(async {
+        let (shared, keeper) = (Arc::clone(&engine.shared), Arc::clone(&engine.leases));
+        let recovery = Recovery::start(shared, keeper, &engine.listeners.state);
         let cluster = Cluster::start(options(&engine)?).await.map_err(|why| error(&why))?;
         let local = Arc::new(Local::new(
             Arc::clone(&engine.shared),
@@ -88,6 +92,7 @@ pub fn run(node_path: &Path) -> Result<(), Ending> {
             local: Arc::clone(&local),
             cluster: cluster.clone(),
             configured,
+            recovery,
         };
         let served =
             api::serve(parts, engine.listeners.api, listener).await.map_err(|why| error(&why))?;
@@ -118,10 +123,15 @@ async fn drain(leases: &Keeper) {
     loop {
         if let Some(Action::Exit { after, is_handed_over }) = leases.handle(Event::Stop).pop() {
             if !is_handed_over {
-                tracing::warn!("no other gateway took over the VLANs of this host");
+                tracing::warn!("no new assignment has moved the VLANs of this host");
             }
-            return tokio::time::sleep(after).await;
+            tokio::time::sleep(after).await;
+            break;
         }
+        tokio::time::sleep(failover::Timing::REVIEW).await;
+    }
+    leases.handle(Event::Set(Setting::Leaving));
+    while !leases.ask(|gateway| gateway.claims().has_left(leases.now())) {
         tokio::time::sleep(failover::Timing::REVIEW).await;
     }
 }

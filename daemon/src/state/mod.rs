@@ -118,6 +118,8 @@ pub struct Observed {
     pub blocked: Vec<Condition>,
     /// What trunk probes have found.
     pub trunk_probes: Vec<Condition>,
+    /// What the claims of gateways have shown.
+    pub claims: Vec<Condition>,
     /// What is wrong with the node file as last reloaded, and with the added interfaces.
     pub interface_files: Vec<Condition>,
     /// Who is at the other end.

@@ -45,7 +45,8 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         add(Reason::StoreUnavailable, HOST, trouble.clone());
     }
     for gateway in &view.unguarded {
-        let message = "its trunks are on several hosts, but there is no fail-over between them";
+        let message =
+            "its trunks are on several hosts, but none takes over from a host that crashes";
         add(Reason::NoFailover, &format!("gatewayBridges/{gateway}"), message.to_owned());
     }
     // Nor does it know who forwards by now.

@@ -46,6 +46,7 @@ impl From<&GatewayBridge> for v1::GatewayBridge {
             mode: mode.into(),
             transit: gateway.transit,
             trunk_probes: gateway.trunk_probes,
+            failover_without_witness: gateway.failover_without_witness,
             admin: admin(gateway.admin),
             reserved: reserved.collect(),
         }
@@ -193,6 +194,7 @@ pub fn gateway_bridge(path: &str, id: Name, gateway: &v1::GatewayBridge) -> Read
         mode,
         transit: gateway.transit,
         trunk_probes: gateway.trunk_probes,
+        failover_without_witness: gateway.failover_without_witness,
         admin: admin_state(&at("admin"), gateway.admin)?,
         name: id,
         reserved: BTreeMap::new(),

@@ -100,7 +100,11 @@ impl Gateway {
         };
         // Traffic that another host forwards by now must not be drawn here again.
         match running {
-            Some(running) => vids::keep(&mut watch.next.gained, &running.open),
+            Some(running) => {
+                let mut open = self.claims.adopted();
+                vids::add(&mut open, &running.open);
+                vids::keep(&mut watch.next.gained, &open);
+            }
             None if watch.is_rerouted => {}
             None => watch.next.gained.clear(),
         }
@@ -114,7 +118,7 @@ impl Gateway {
     /// Whether `running` has some of the `gained` VIDs, and may forward none of them now.
     fn is_closed(&self, now: Duration, running: &Leases, gained: &Vids) -> bool {
         let Leases { assignments, hosts, .. } = running;
-        let mut gained = gained.clone();
+        let mut gained = vids::without(gained, &self.claims.adopted());
         vids::keep(&mut gained, &running.open);
         if gained.is_empty() {
             return false;

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bridge_model::assignment::{Assignments, Gate, GateId, Generation};
 use bridge_model::compile::Leases;
 use bridge_model::replicated::NodeId;
-use bridge_model::topology::{RedundancyMode, TrunkPort};
+use bridge_model::topology::{RedundancyMode, TrunkPort, VlanSet};
 use bridge_model::types::{InterfaceId, Name};
 
 use super::{Action, Gateway, Host};
@@ -33,6 +33,8 @@ pub(super) struct Need {
     pub(super) gates: BTreeMap<GateId, Requirement>,
     /// All gates with a VID that the cell's trunk may carry.
     carried: BTreeSet<GateId>,
+    /// The segment whose claims must be renewed, if a sibling would take silence for absence.
+    claim: Option<Name>,
 }
 
 impl Need {
@@ -101,27 +103,39 @@ impl Gateway {
             generation: Generation(0),
             gates: BTreeMap::new(),
             carried: BTreeSet::new(),
+            claim: None,
         };
         let mut needs = Vec::new();
         for trunk in topology.trunks.values() {
             let gateway = topology.gateway_bridges.get(&trunk.gateway_bridge);
             let is_mlag = gateway.is_some_and(|gateway| gateway.mode == RedundancyMode::Mlag);
             let lag = topology.lag_of_trunk(trunk).filter(|_| is_mlag);
+            let segment = &trunk.gateway_bridge;
+            let verdict = view.verdicts.as_ref().and_then(|verdicts| verdicts.get(segment));
+            let adopted = verdict.map(|one| one.adopted_by(&view.host)).unwrap_or_default();
+            let overruled = verdict.map(|one| one.withheld.union(&adopted)).unwrap_or_default();
+            let is_exposed = view.leases.is_none()
+                && gateway.is_some_and(|gateway| gateway.failover_without_witness)
+                && verdict.is_some_and(|verdict| verdict.has_listened)
+                && self.claims.is_shared(segment);
+            let claim = (is_exposed || !adopted.is_empty()).then_some(segment);
             let here = topology.links_of_trunk(trunk).iter().filter(|link| link.host == view.host);
             for interface in here.filter_map(|link| view.interface_id(&link.interface)) {
                 let cell = lag.map_or(Cell::Trunk(interface), |lag| Cell::Bum(lag.name.clone()));
-                needs.extend([free(Cell::Trunk(interface)), free(cell.clone())]);
-                needs.extend(view.leases.as_ref().map(|leases| self.need(leases, cell, trunk)));
+                let claimed = Need { claim: claim.cloned(), ..free(cell.clone()) };
+                needs.extend([free(Cell::Trunk(interface)), claimed]);
+                let leases = view.leases.as_ref();
+                needs.extend(leases.map(|leases| self.need(leases, cell, trunk, &overruled)));
             }
         }
         needs
     }
 
-    /// A trunk without an open VID needs nothing, so that data may pass to other trunks.
-    fn need(&self, leases: &Leases, cell: Cell, trunk: &TrunkPort) -> Need {
+    /// A trunk without an open VID needs nothing, so that data may pass to other trunks. Nor do VIDs that claims have `overruled`.
+    fn need(&self, leases: &Leases, cell: Cell, trunk: &TrunkPort, overruled: &VlanSet) -> Need {
         let Leases { assignments, hosts, .. } = leases;
         let open = leases.open.get(&trunk.gateway_bridge).cloned().unwrap_or_default();
-        let open = open.intersection(trunk.allowed.as_ref().unwrap_or(&open));
+        let open = open.intersection(trunk.allowed.as_ref().unwrap_or(&open)).difference(overruled);
         let gates = assignments.gates_of(&trunk.gateway_bridge);
         let gates = gates.filter(|(_, _, vids)| !vids.intersection(&open).is_empty());
         let gates = gates.map(|(id, gate, _)| (id, self.requirement(assignments, hosts, gate)));
@@ -129,13 +143,26 @@ impl Gateway {
             trunk.allowed.as_ref().is_none_or(|allowed| !allowed.intersection(vids).is_empty())
         });
         let carried = carried.map(|(id, ..)| id).collect();
-        Need { cell, generation: assignments.generation(), gates: gates.collect(), carried }
+        Need {
+            cell,
+            generation: assignments.generation(),
+            gates: gates.collect(),
+            carried,
+            claim: None,
+        }
+    }
+
+    pub(super) fn needs_claim_deadline(&self) -> bool {
+        self.needs.values().flatten().any(|need| need.claim.is_some())
     }
 
     pub(super) fn set_deadlines(&mut self) {
         let mut cells = BTreeMap::new();
         for need in self.needs.values().flatten() {
             let deadline = cells.entry(need.cell.clone()).or_insert(NEVER);
+            if let Some(segment) = &need.claim {
+                *deadline = self.claims.deadline(segment).min(*deadline);
+            }
             for (gate, requirement) in &need.gates {
                 *deadline = self.open_until(need.generation, *gate, *requirement).min(*deadline);
             }

@@ -71,6 +71,8 @@ pub(super) struct Uplink {
     replaceable_since: Option<Duration>,
     /// The segments on which this host has a trunk.
     segments: BTreeSet<Name>,
+    /// Those of them that it cannot use.
+    pub(super) unusable: BTreeSet<Name>,
     /// Since when this host has been isolated and no other gateway could use its segment.
     nobody_left_since: Option<Duration>,
     /// The gateways with lower numbers have had their turns to resume.
@@ -91,6 +93,7 @@ impl Uplink {
             lost_since: None,
             replaceable_since: None,
             segments: BTreeSet::new(),
+            unusable: BTreeSet::new(),
             nobody_left_since: None,
             is_overdue: false,
             hold: None,
@@ -103,7 +106,9 @@ impl Uplink {
 impl Gateway {
     pub(super) fn tell_unusable(&mut self, host: Host<'_>) {
         self.uplink.segments = unusable(host, Link::Down);
-        self.tell(Order::Unusable(unusable(host, self.uplink.in_effect)));
+        self.uplink.unusable = unusable(host, self.uplink.in_effect);
+        self.claims.invalidate();
+        self.tell(Order::Unusable(self.uplink.unusable.clone()));
     }
 
     pub(super) fn follow_underlay(&mut self, now: Duration, underlay: Underlay<'_>) {

@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bridge_model::assignment::Gate;
-use bridge_model::compile::{Leases, Scope};
+use bridge_model::compile::{Leases, Scope, Verdicts};
 use bridge_model::replicated::NodeId;
 use bridge_model::topology::{Topology, TrunkPort};
 use bridge_model::types::{Name, VlanId};
@@ -20,6 +20,8 @@ pub struct Change {
     pub leases: Option<Leases>,
     /// For the host's view: who comes last in the static election.
     pub passed_over: BTreeSet<Name>,
+    /// For the host's view.
+    pub verdicts: Option<Verdicts>,
     /// The hosts that were fenced since the last compile.
     pub fenced: Vec<Name>,
     /// Whether a restart must wait for a lease, and not forward by the site file. To be stored before the compile.
@@ -57,18 +59,28 @@ impl Gateway {
         let passed_over = self.assignments.as_ref().map(|known| &known.current().passed_over);
         let passed_over = passed_over.cloned().unwrap_or_default();
         let gained = leases.as_ref().map(|new| self.gained(running, new)).unwrap_or_default();
-        if leases == view.leases && passed_over == view.passed_over && fenced.is_empty() {
+        let issued = view.verdicts.as_ref().map(|running| self.claims.issue_verdicts(running));
+        let (verdicts, opened) = issued.unzip();
+        let is_same =
+            (&leases, &passed_over, &verdicts) == (&view.leases, &view.passed_over, &view.verdicts);
+        if is_same && fenced.is_empty() && !self.is_marker_due {
             return self.announce_moved(now, &gained, &Vids::new());
         }
         let is_replaceable = leases.as_ref().is_some_and(|new| self.is_replaceable(new, topology));
         self.is_irreplaceable &= !is_replaceable;
         // By the site file alone, a host that is passed over would forward what others do.
-        let needs_lease = is_replaceable || passed_over.contains(&self.host);
+        let needs_lease = is_replaceable
+            || passed_over.contains(&self.host)
+            || !self.is_told && self.restart_needs_lease;
+        self.restart_needs_lease = needs_lease;
         let lost = running.zip(leases.as_ref()).filter(|(old, new)| self.was_fenced(old, new));
         let lost = lost.map(|(_, new)| vids::of_gates(&new.assignments, |_, _| true));
-        let change = Change { leases, passed_over, fenced, needs_lease };
+        let change = Change { leases, passed_over, verdicts, fenced, needs_lease };
         self.actions.push(Action::Compile(Box::new(change)));
         self.announce_moved(now, &gained, &lost.unwrap_or_default());
+        if let Some(opened) = opened.filter(|vids| !vids.is_empty()) {
+            self.announce_rerouted(now, &opened);
+        }
     }
 
     /// Whether other hosts may have forgotten this host's VMs. They learn them anew only when the fence has ended, so its

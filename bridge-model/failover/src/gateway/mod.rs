@@ -5,6 +5,7 @@
 //! takeover threads, which share it with the control and protocol threads, never wait for a compile.
 
 mod announcements;
+mod claims;
 mod deadlines;
 mod eligibility;
 mod forwarding;
@@ -23,6 +24,7 @@ use bridge_model::replicated::NodeId;
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, Name};
 
+use crate::claims::{Claims, Outgoing, Received, Run, Setting, Source};
 use crate::lease::{Readiness, Succession};
 use crate::member::{Order, Overview, Report};
 use crate::switchover::digest::FrameDigest;
@@ -86,6 +88,10 @@ pub enum Event<'a> {
     Announced(usize),
     /// The relay has received these frames and not forwarded them.
     NotForwarded(Vec<FrameDigest>),
+    /// The claims thread takes a turn, with the claims that have come. It does so for each, and when one [is due](Claims::due).
+    Claims(&'a [(Source, Received)]),
+    /// A setting of the claims has changed.
+    Set(Setting),
     /// The process is to stop. This is repeated until [`Action::Exit`].
     Stop,
 }
@@ -118,7 +124,9 @@ pub enum Action {
     Uplink(Link),
     /// Stay out of shared LAGs, or join them.
     HoldLags(Option<LagHold>),
-    /// Stop the process.
+    /// Seal and send a claim.
+    SendClaim(Box<Outgoing>),
+    /// Stop the process, after [`Setting::Leaving`].
     Exit {
         /// After this delay.
         after: Duration,
@@ -137,6 +145,10 @@ pub struct Gateway {
     is_told: bool,
     /// Since before this start, no other host could forward in place of this one.
     is_irreplaceable: bool,
+    /// The disk says that a restart must wait for a lease.
+    restart_needs_lease: bool,
+    /// The newest tables have leases of which the disk knows nothing yet.
+    is_marker_due: bool,
     has_news: bool,
     /// Every worker runs the newest tables.
     is_quiescent: bool,
@@ -147,6 +159,8 @@ pub struct Gateway {
     /// The same, with the members that were removed since this process started.
     all_hosts: BTreeMap<NodeId, Name>,
     overview: Arc<Overview>,
+    overview_at: Duration,
+    claims: Claims,
     /// Until when each gate is open.
     openings: BTreeMap<(Generation, GateId), Duration>,
     /// A gate has opened after all had closed, so another host may have forwarded in between.
@@ -180,13 +194,15 @@ pub struct Gateway {
 }
 
 impl Gateway {
-    /// For a host that starts with this view. It has leases if its last run [asked for that](Change::needs_lease).
-    pub fn new(now: Duration, view: &HostView) -> Self {
+    /// For a host that starts with these tables. They have leases if its last run [asked for that](Change::needs_lease).
+    pub fn new(now: Duration, run: Run, host @ Host { view, .. }: Host<'_>) -> Self {
         Self {
             host: view.host.clone(),
             is_attached: false,
             is_told: false,
             is_irreplaceable: view.leases.is_none(),
+            restart_needs_lease: view.leases.is_some(),
+            is_marker_due: false,
             has_news: false,
             is_quiescent: false,
             assignments: None,
@@ -194,6 +210,8 @@ impl Gateway {
             hosts: BTreeMap::new(),
             all_hosts: BTreeMap::new(),
             overview: Arc::default(),
+            overview_at: now,
+            claims: Claims::new(now, run, host),
             openings: BTreeMap::new(),
             has_lapsed: false,
             had_lost_leases: false,
@@ -204,7 +222,7 @@ impl Gateway {
             given_up: BTreeSet::new(),
             static_from: None,
             waiting_since: None,
-            standby: standby::Standby::default(),
+            standby: standby::Standby::new(view.leases.clone()),
             uplink: eligibility::Uplink::new(now),
             switchover: None,
             is_switchover_disturbed: false,
@@ -247,6 +265,14 @@ impl Gateway {
             Event::Standby(progress) => self.fail_over(now, progress),
             Event::Publishing(tables, host) => {
                 self.is_quiescent = false;
+                self.is_marker_due = !self.restart_needs_lease
+                    && host
+                        .view
+                        .leases
+                        .as_ref()
+                        .is_some_and(|new| self.is_replaceable(new, host.topology));
+                self.has_news |= self.is_marker_due;
+                self.claims.publish(now, host);
                 self.needs.insert(tables, self.needs_of(host));
                 self.stand_by(tables, host.view.leases.as_ref());
                 self.set_deadlines();
@@ -256,7 +282,9 @@ impl Gateway {
                 self.is_quiescent = true;
                 self.needs.retain(|older, _| *older >= tables);
                 self.set_deadlines();
-                if let Some(leases) = leases {
+                self.claims.retire_tables();
+                // A backup is named once this host claims the generation, so the need for a lease must be durable first.
+                if let Some(leases) = leases.filter(|_| !self.is_marker_due) {
                     self.tell(Order::Applied(leases.assignments.generation()));
                     self.record_takeovers(now, leases);
                 }
@@ -272,6 +300,8 @@ impl Gateway {
             Event::Announce(running) => self.announce(now, running),
             Event::Announced(frames) => self.allow_for_sending(frames),
             Event::NotForwarded(frames) => self.send_digests(frames),
+            Event::Claims(received) => self.turn_claims(now, received),
+            Event::Set(setting) => self.claims.set(now, setting),
             Event::Stop => self.stop(now),
         }
         std::mem::take(&mut self.actions)
@@ -345,10 +375,14 @@ impl Gateway {
                 self.given_up.extend(self.own_unusable_segments());
             }
             Report::Overview(overview) => {
-                self.overview = overview;
+                if overview.lease.is_some() != self.overview.lease.is_some() {
+                    self.claims.invalidate();
+                }
+                (self.overview, self.overview_at) = (overview, now);
                 return;
             }
         }
+        self.claims.invalidate();
         self.has_news = true;
         self.actions.push(Action::Wake);
     }

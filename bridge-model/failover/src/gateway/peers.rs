@@ -14,7 +14,7 @@ pub enum Cover {
     None,
     /// It could, after a new assignment.
     Possible,
-    /// It is DF or backup there, or is this host itself.
+    /// It is DF or backup there, needs no assignment, or is this host itself.
     Assigned,
 }
 
@@ -24,7 +24,10 @@ impl Gateway {
         if *host == self.host {
             return Cover::Assigned;
         }
-        if !self.has_arbiters() || !self.hears(host, segment) {
+        if !self.has_arbiters() {
+            return if self.claims.is_ready(host, segment) { Cover::Assigned } else { Cover::None };
+        }
+        if !self.hears(host, segment) {
             return Cover::None;
         }
         let member = self.member(host);

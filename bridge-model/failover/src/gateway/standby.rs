@@ -49,6 +49,15 @@ pub(super) struct Standby {
 }
 
 impl Standby {
+    /// For first tables, which have no standby entries.
+    pub(super) fn new(leases: Option<Leases>) -> Self {
+        Self { leases, ..Self::default() }
+    }
+
+    pub(super) const fn has_leases(&self) -> bool {
+        self.leases.is_some()
+    }
+
     fn vids(&self, gates: &BTreeSet<GateId>) -> Vids {
         let of = |leases: &Leases| vids::of_gates(&leases.assignments, |id, _| gates.contains(&id));
         self.leases.as_ref().map(of).unwrap_or_default()

@@ -71,9 +71,11 @@ impl Bench {
         let interface =
             InterfaceView { name: name(interface), mtu: 1500, mac: MacAddr::ZERO, link: Link::Up };
         let view = HostView::new(name(host), vec![interface]);
-        let mut gateway = Gateway::new(NOW, &HostView { leases, ..view.clone() });
+        let topology = site::parse("site.yaml", SITE).unwrap();
+        let first = Host { topology: &topology, view: &HostView { leases, ..view.clone() } };
+        let mut gateway = Gateway::new(NOW, Run(1), first);
         gateway.handle(NOW, Event::Attached);
-        Self { gateway, topology: site::parse("site.yaml", SITE).unwrap(), view, tables: 1 }
+        Self { gateway, topology, view, tables: 1 }
     }
 
     fn new() -> Self {
@@ -282,7 +284,13 @@ fn when_the_arbiters_go_what_is_open_goes_on_until_the_static_election_resumes()
     assert!(bench.gateway.handle(later, Event::Poll).contains(&Action::MarkQueues));
     let host = Host { topology: &bench.topology, view: &bench.view };
     let actions = bench.gateway.handle(later, Event::Workers { host, have_emptied_queues: true });
-    let change = Change { leases: None, passed_over, fenced: Vec::new(), needs_lease: false };
+    let change = Change {
+        leases: None,
+        passed_over,
+        verdicts: None,
+        fenced: Vec::new(),
+        needs_lease: false,
+    };
     assert_eq!(actions, [Action::Compile(Box::new(change))]);
 }
 

@@ -99,7 +99,11 @@ impl DataPlane {
         Self {
             probes,
             is_rerouted: false,
-            gateway: Gateway::new(io.own, &view),
+            gateway: Gateway::new(
+                io.own,
+                failover::claims::Run(io.now),
+                Host { topology: &topology, view: &view },
+            ),
             topology,
             view,
             relay: Relay::default(),
@@ -451,7 +455,10 @@ impl DataPlane {
                     io.outputs
                         .push(Output::Later(u64::try_from(after.as_nanos()).unwrap(), Task::Exit));
                 }
-                Action::MarkQueues | Action::BeginWatch | Action::EndWatch => {}
+                Action::SendClaim(_)
+                | Action::MarkQueues
+                | Action::BeginWatch
+                | Action::EndWatch => {}
             }
         }
     }

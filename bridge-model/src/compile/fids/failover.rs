@@ -47,7 +47,12 @@ pub(super) fn plan(
     let (index, mut group) = (local.topology.index(), 0);
     for key in index.links_of_bridge(bridge) {
         group = (group + 1).min(TUNNEL_GROUP - 1);
-        let Some(backup) = leases.backup(&local.view.host, key) else { continue };
+        let backup = leases.backup(&local.view.host, key);
+        let Some(backup) =
+            backup.filter(|_| !local.rights.is_overruled(&key.gateway_bridge, key.vid))
+        else {
+            continue;
+        };
         let segment = Place::segment(key);
         if *backup != local.view.host {
             if let Some(planned) = members.get_mut(&segment) {

@@ -52,6 +52,8 @@ audited! {
         .chain(named("addresses", &it.address)).chain(it.all.then(|| "host".to_owned()));
     v1::ClearCountersRequest, |it| it.names.is_empty().then(|| "host".to_owned());
     v1::ClearCountersResponse, |it| it.names.clone();
+    v1::ForwardAloneRequest, |_it| None;
+    v1::ForwardAloneResponse, |it| named("hosts", &it.host);
     v1::AddInterfacesRequest, |it| it.interfaces.iter().filter_map(|it| named("interfaces", &it.name)),
         dry_run: validate_only;
     v1::RemoveInterfacesRequest, |it| it.names.iter().filter_map(|name| named("interfaces", name)),

@@ -19,6 +19,7 @@ pub(super) use self::takeover::Images;
 use self::takeover::{Common, Marks};
 use super::publisher::Publisher;
 use super::{Control, events};
+use crate::drivers::claims::ClaimsThread;
 use crate::drivers::failover::Keeper;
 use crate::drivers::protocols::ProtocolHandle;
 use crate::state::Shared;
@@ -30,10 +31,11 @@ pub(super) struct FailoverDriver {
     marks: Option<Marks>,
     common: Arc<Common>,
     takeover: Option<JoinHandle<()>>,
+    claims: Option<ClaimsThread>,
 }
 
 impl FailoverDriver {
-    /// Starts the takeover thread.
+    /// Starts the takeover thread and the claims thread.
     pub(super) fn start(
         shared: &Arc<Shared>,
         keeper: Arc<Keeper>,
@@ -49,11 +51,13 @@ impl FailoverDriver {
             is_stopping: AtomicBool::new(false),
         });
         let takeover = Some(takeover::spawn(Arc::clone(&common))?);
-        Ok(Self { keeper, marks: None, common, takeover })
+        let claims = Some(ClaimsThread::spawn(Arc::clone(shared), Arc::clone(&keeper), protocol)?);
+        Ok(Self { keeper, marks: None, common, takeover, claims })
     }
 
-    /// Ends the takeover thread.
+    /// Ends both threads.
     pub(super) fn stop(&mut self) {
+        self.claims = None;
         self.common.is_stopping.store(true, Ordering::Release);
         if let Some(takeover) = self.takeover.take() {
             takeover.thread().unpark();
@@ -131,12 +135,13 @@ impl Control {
             tracing::error!(%error, "cannot record for the next start whether this host needs leases");
         }
         let void = change.void();
-        if let Some(leases) = &change.leases {
+        if let Some(leases) = change.leases.as_ref().filter(|_| change.leases != self.view.leases) {
             let open_vlans: usize = leases.open.values().map(VlanSet::len).sum();
             let (generation, fenced_hosts) = (leases.assignments.generation(), void.len());
             tracing::info!(%generation, open_vlans, fenced_hosts, "the designated forwarder assignment has changed");
         }
         (self.view.leases, self.view.passed_over) = (change.leases, change.passed_over);
+        self.view.verdicts = change.verdicts;
         self.republish(&void);
     }
 }
@@ -160,6 +165,7 @@ impl Common {
             | Action::Wake
             | Action::Uplink(_)
             | Action::HoldLags(_)
+            | Action::SendClaim(_)
             | Action::Exit { .. } => {}
         }
     }

@@ -292,6 +292,12 @@ impl ProtocolHandle {
         self.orders.put(Order::Probe(frames));
     }
 
+    /// [`Self::probe`] for another thread.
+    pub fn prober(&self) -> impl Fn(Vec<Outgoing>) + Send + use<> {
+        let orders = Arc::clone(&self.orders);
+        move |frames| orders.put(Order::Probe(frames))
+    }
+
     /// Sends frames as they are, each by exactly its interface, even a LAG member that carries no data. Does not wait.
     pub fn send(&self, frames: Vec<Outgoing>) {
         self.orders.put(Order::Send(frames));

@@ -205,6 +205,10 @@ fn dead_interface(case: &Case<'_>, reason: DropReason) -> Cause {
 /// The DF of a VLAN, as far as this host knows.
 fn forwarder<'c>(case: &Case<'c>, gateway: &'c Name, vid: VlanId) -> Option<&'c Name> {
     let (topology, view) = (&case.site.topology, &case.site.view);
+    let verdict = view.verdicts.as_ref().and_then(|verdicts| verdicts.get(gateway));
+    if let Some(adopter) = verdict.and_then(|verdict| verdict.adopter(vid)) {
+        return Some(adopter);
+    }
     let Some(leases) = &view.leases else {
         return forwarders(topology, &view.passed_over).get(&(gateway, vid)).copied();
     };

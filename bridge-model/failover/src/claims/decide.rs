@@ -1,0 +1,277 @@
+//! Which VIDs this host withholds, requests and adopts (rules C3 to C7).
+
+use std::cmp::Reverse;
+use std::collections::BTreeMap;
+
+use bridge_model::compile::Verdict;
+use bridge_model::election;
+use bridge_model::topology::VlanSet;
+use bridge_model::types::Name;
+
+use super::peers::{Peer, Rank};
+use super::segment::Segment;
+use super::{Basis, Context};
+
+/// Whether a sibling takes part in a hand-over.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Presence {
+    /// A live member that can forward.
+    Ready,
+    /// A live member that gives its VIDs up.
+    Resigned,
+    /// Known, or declared, to forward nothing (rule C5).
+    Absent,
+    /// It sends heartbeats and no claims, so it runs an older release, which ignores an adoption.
+    Legacy,
+    /// Silent, or outside this cluster.
+    Unknown,
+}
+
+impl Segment {
+    pub(super) fn decide(&mut self, context: &Context<'_>) {
+        let (now, host) = (context.now, &context.site.host);
+        self.end_adoptions(context);
+        self.forwarded.set(now, self.open_under(&self.verdict, host).union(&self.adopted));
+        self.settle_conflicts(context);
+        let kept = self.forwarded.vids.difference(&self.given_up(context));
+        let withheld = self.claimed_elsewhere(context).difference(&kept);
+        self.adopted = self.adopted.intersection(&kept);
+
+        let is_ready = self.is_usable(context) && !self.has_resigned && !context.is_leaving;
+        let wanted =
+            if is_ready && self.is_informed { self.adoptable(context) } else { VlanSet::default() };
+        self.adopted.add(&self.confirmed(context, &wanted));
+
+        let mut adopted = self.adopted_elsewhere(context);
+        for vids in adopted.values_mut() {
+            *vids = vids.difference(&kept).difference(&self.adopted);
+        }
+        adopted.extend(self.is_informed.then(|| (host.clone(), self.adopted.clone())));
+        adopted.retain(|_, vids| !vids.is_empty());
+        let has_listened = self.verdict.has_listened || self.is_informed;
+        if adopted != self.verdict.adopted {
+            self.transmitter.inform_hosts();
+        }
+        self.verdict =
+            Verdict { has_listened, withheld: withheld.difference(&self.adopted), adopted };
+        self.forwarded.set(now, self.open_under(&self.verdict, host).union(&self.adopted));
+
+        let mut requested = wanted;
+        if is_ready && !self.is_behind(context) {
+            requested.add(&self.entitled);
+        }
+        for peer in self.rivals(context).filter(|peer| peer.rank() > self.rank(context)) {
+            requested = requested.difference(&peer.requested());
+        }
+        self.requested.set(now, requested.difference(&self.forwarded.vids));
+    }
+
+    fn rank(&self, context: &Context<'_>) -> Rank {
+        (self.verdict.has_listened, context.basis, Reverse(context.run))
+    }
+
+    pub(super) fn presence(&self, context: &Context<'_>, host: &Name) -> Presence {
+        let (now, runs) = (context.now, self.runs_of(host));
+        let live = runs.clone().filter(|run| run.is_live(now) && !run.has_left(now));
+        match live.max_by_key(|run| run.heard) {
+            Some(run) if run.is_member() && run.claim.flags.has_resigned => Presence::Resigned,
+            Some(run) if run.is_member() => Presence::Ready,
+            Some(_) if context.is_alone => Presence::Absent,
+            Some(_) => Presence::Unknown,
+            None if runs.clone().any(|run| run.has_left(now) && run.is_live(now)) => {
+                Presence::Absent
+            }
+            None if context.facts.heartbeating.contains(host) => Presence::Legacy,
+            None if runs.clone().any(|run| run.has_left(now)) => Presence::Absent,
+            None => {
+                let is_silent = now >= self.listening_since + context.hold_time()
+                    && runs.clone().all(|run| self.is_silent(now, run));
+                let is_declared = context.is_alone
+                    || self.layout.fails_over_on_silence && context.basis == Basis::Static;
+                if is_silent && is_declared { Presence::Absent } else { Presence::Unknown }
+            }
+        }
+    }
+
+    /// The VIDs that siblings carry whose presence satisfies `test`.
+    fn carried_by(&self, context: &Context<'_>, test: impl Fn(Presence) -> bool) -> VlanSet {
+        let siblings = self.layout.siblings.iter();
+        let chosen = siblings.filter(|(host, _)| test(self.presence(context, host)));
+        chosen.fold(VlanSet::default(), |all, (_, share)| all.union(&share.carried))
+    }
+
+    /// The peers whose claims stand.
+    pub(super) fn rivals<'a>(&'a self, context: &'a Context<'_>) -> impl Iterator<Item = &'a Peer> {
+        self.peers.values().filter(|peer| {
+            let host = &peer.claim.host;
+            let sibling = self.layout.siblings.get(host).filter(|_| peer.is_same_site);
+            if peer.is_verified() {
+                let is_void = sibling.is_some_and(|sibling| {
+                    sibling.is_passed_over && peer.claim.basis != Basis::Static
+                        || self.presence(context, host) == Presence::Absent
+                });
+                peer.is_live(context.now) || !is_void
+            } else {
+                let is_only_evidence = sibling.is_some() && self.runs_of(host).next().is_none();
+                is_only_evidence && context.basis == Basis::Static && !context.is_alone
+            }
+        })
+    }
+
+    /// Whether a sibling goes by leases of which this host knows nothing.
+    pub(super) fn is_behind(&self, context: &Context<'_>) -> bool {
+        context.basis == Basis::Static
+            && self.rivals(context).any(|peer| {
+                peer.claim.basis != Basis::Static
+                    && peer.is_same_site
+                    && self.layout.siblings.contains_key(&peer.claim.host)
+                    && (peer.is_live(context.now) || !peer.is_member())
+            })
+    }
+
+    /// Rule C3.
+    fn claimed_elsewhere(&self, context: &Context<'_>) -> VlanSet {
+        let is_closed = self.is_behind(context) || context.is_leaving;
+        let mut claimed = if is_closed { self.layout.shared.clone() } else { VlanSet::default() };
+        for peer in self.rivals(context) {
+            let do_leases_decide =
+                peer.is_member() && [context.basis, peer.claim.basis] == [Basis::Leased; 2];
+            let mut vids = peer.claimed();
+            if do_leases_decide {
+                vids = vids.difference(&peer.claim.entitled).union(&peer.won);
+            } else if !peer.is_verified() {
+                vids = vids.intersection(&self.layout.shared);
+            }
+            claimed.add(&vids);
+        }
+        claimed
+    }
+
+    /// Rule C7. A claim that was sent before this host opened a VID shows no conflict.
+    fn settle_conflicts(&mut self, context: &Context<'_>) {
+        let rank = self.rank(context);
+        for peer in self.peers.values_mut().filter(|peer| peer.is_verified()) {
+            let is_current = peer.is_live(context.now) && peer.has_seen(self.forwarded.grown);
+            if is_current && peer.rank() > rank {
+                peer.won.add(&self.forwarded.vids);
+            }
+            peer.won = peer.won.intersection(&peer.forwarded());
+        }
+    }
+
+    /// The VIDs that this host stops forwarding for another one (rules C4, C6 and C7).
+    fn given_up(&self, context: &Context<'_>) -> VlanSet {
+        let mut vids =
+            if context.is_leaving { self.layout.shared.clone() } else { VlanSet::default() };
+        let is_revertive = context.basis != Basis::Static || context.has_legacy_members;
+        let suspended = self.adopted.difference(&self.verdict.adopted_by(&context.site.host));
+        for peer in
+            self.peers.values().filter(|peer| peer.is_verified() && peer.is_live(context.now))
+        {
+            vids.add(&peer.won);
+            vids.add(&suspended.intersection(&peer.forwarded()));
+            if peer.claim.flags.is_listening || !peer.has_seen(self.forwarded.grown) {
+                continue;
+            }
+            let is_superior = peer.claim.basis == Basis::Leased
+                && context.basis != Basis::Leased
+                && peer.is_same_site
+                && (peer.is_member() || self.layout.siblings.contains_key(&peer.claim.host));
+            if is_superior || peer.is_member() && self.has_resigned {
+                vids.add(&peer.requested());
+            } else if peer.is_member() && is_revertive {
+                vids.add(&peer.requested().intersection(&self.adopted));
+            }
+        }
+        vids
+    }
+
+    /// Rule C6: an adoption ends without a gap where this host is entitled, unless it stands in for the arbiters.
+    fn end_adoptions(&mut self, context: &Context<'_>) {
+        if self.adopted.is_empty() {
+            return;
+        }
+        let needless = self.entitled.difference(&self.leased_alone(context));
+        let unsafe_vids = self.carried_by(context, |presence| presence == Presence::Legacy);
+        let carried = self.adopted.intersection(&self.layout.own.carried);
+        self.adopted = carried.difference(&needless).difference(&unsafe_vids);
+    }
+
+    /// The VIDs that would need a lease although every sibling that carries them is absent.
+    fn leased_alone(&self, context: &Context<'_>) -> VlanSet {
+        if context.basis == Basis::Static {
+            return VlanSet::default();
+        }
+        let vids = if context.is_alone { &self.layout.own.carried } else { &self.layout.shared };
+        vids.difference(&self.carried_by(context, |presence| presence != Presence::Absent))
+    }
+
+    /// The VIDs that this host should adopt (rules C4 and C5).
+    fn adoptable(&mut self, context: &Context<'_>) -> VlanSet {
+        let mut taken = self.adopted.clone();
+        for peer in self.rivals(context) {
+            let gives_up = peer.is_member() && peer.claim.flags.has_resigned;
+            if !(gives_up && peer.is_live(context.now)) {
+                taken.add(&peer.claimed());
+            }
+        }
+        let cannot_confirm = |presence| matches!(presence, Presence::Unknown | Presence::Legacy);
+        taken.add(&self.carried_by(context, cannot_confirm));
+        let mut vacant = self.layout.shared.difference(&taken);
+        if context.basis == Basis::Static && !self.is_behind(context) {
+            let siblings = self.layout.siblings.iter();
+            let out = siblings.filter(|(host, _)| self.presence(context, host) != Presence::Ready);
+            let elected = out.fold(VlanSet::default(), |all, (_, share)| all.union(&share.elected));
+            return self.won_among_ready(context, vacant.intersection(&elected));
+        }
+        vacant = vacant.difference(&self.forwarded.vids);
+        self.vacant_since = (!vacant.is_empty()).then(|| self.vacant_since.unwrap_or(context.now));
+        let wait = context.timing.vacancy();
+        let is_overdue = self.vacant_since.is_some_and(|since| context.now >= since + wait);
+        let alone = self.leased_alone(context).difference(&taken);
+        if is_overdue { self.won_among_ready(context, vacant).union(&alone) } else { alone }
+    }
+
+    /// Rendezvous hashing, so that two hosts seldom request one VID.
+    fn won_among_ready(&self, context: &Context<'_>, mut vids: VlanSet) -> VlanSet {
+        let host = &context.site.host;
+        let siblings = self.layout.siblings.iter().filter(|_| !context.is_alone);
+        let ready: Vec<_> =
+            siblings.filter(|(host, _)| self.presence(context, host) == Presence::Ready).collect();
+        vids.retain(|vid| {
+            let others = ready.iter().filter(|(_, share)| share.carried.contains(vid));
+            election::forwarder(vid, others.map(|(host, _)| *host).chain([host])) == Some(host)
+        });
+        vids
+    }
+
+    /// Those of `wanted` that every live gateway of the site keeps closed for this host.
+    fn confirmed(&self, context: &Context<'_>, wanted: &VlanSet) -> VlanSet {
+        let mut confirmed = wanted.clone();
+        for peer in self.rivals(context).filter(|peer| peer.is_verified() && peer.is_same_site) {
+            confirmed = confirmed.difference(&peer.claimed());
+            if peer.is_live(context.now) && !peer.has_left(context.now) {
+                let has_answered =
+                    peer.claim.flags.is_settled && peer.has_seen(self.requested.grown);
+                let answered =
+                    if has_answered { &self.requested.vids } else { &VlanSet::default() };
+                confirmed = confirmed.intersection(&answered.union(&self.forwarded.vids));
+            }
+        }
+        confirmed
+    }
+
+    /// Where to send the frames of VIDs that siblings have adopted. The newest claim for a VID counts.
+    pub(super) fn adopted_elsewhere(&self, context: &Context<'_>) -> BTreeMap<Name, VlanSet> {
+        let runs = self.layout.siblings.keys().flat_map(|host| self.runs_of(host));
+        let mut runs: Vec<&Peer> = runs.filter(|run| !run.is_expired(context.now)).collect();
+        runs.sort_by_key(|run| Reverse(run.heard));
+        let (mut adopted, mut newer) = (BTreeMap::new(), VlanSet::default());
+        for Peer { claim, .. } in runs {
+            adopted.entry(claim.host.clone()).or_insert_with(|| claim.adopted.difference(&newer));
+            newer.add(&claim.forwarded());
+        }
+        adopted.retain(|_, vids: &mut VlanSet| !vids.is_empty());
+        adopted
+    }
+}

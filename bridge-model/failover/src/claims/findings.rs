@@ -1,0 +1,124 @@
+//! What operators are told of the claims.
+
+use std::fmt;
+use std::net::IpAddr;
+
+use bridge_model::catalog::condition::Reason;
+use bridge_model::topology::VlanSet;
+use bridge_model::types::Name;
+
+use super::peers::Peer;
+use super::segment::Segment;
+use super::{Basis, Context};
+
+/// Another gateway that claims VLANs of this host without being in step with it.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Conflict {
+    /// The gateway bridge.
+    pub gateway: Name,
+    /// What the other gateway calls itself.
+    pub host: Name,
+    /// Its VTEP.
+    pub vtep: Option<IpAddr>,
+    /// Why there are two.
+    pub cause: Cause,
+    /// The contested VIDs that this host forwards.
+    pub kept: VlanSet,
+    /// Those that it keeps closed.
+    pub yielded: VlanSet,
+}
+
+/// Why two gateways claim one VLAN.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Cause {
+    /// They run the same site in different clusters.
+    SplitCluster,
+    /// They run different sites.
+    OtherSite,
+    /// They have the same keys, and different ideas of the site.
+    Diverged,
+    /// The claim may be forged.
+    Unverified,
+}
+
+impl Conflict {
+    /// The condition to raise.
+    pub fn reason(&self) -> Reason {
+        if self.cause == Cause::Unverified {
+            Reason::ClaimUnverified
+        } else {
+            Reason::ForwarderConflict
+        }
+    }
+}
+
+impl fmt::Display for Conflict {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "gateway {}", self.host)?;
+        if let Some(vtep) = self.vtep {
+            write!(f, " (VTEP {vtep})")?;
+        }
+        f.write_str(match self.cause {
+            Cause::SplitCluster => " runs this site in another cluster: one of the two has lost its state or was founded anew",
+            Cause::OtherSite => " of another cluster joins the same VLANs to the same VNIs",
+            Cause::Diverged => " claims the same VLANs: one of the two runs an old revision, or is a clone",
+            Cause::Unverified => " claims the same VLANs on the trunk, but not over the underlay",
+        })?;
+        for (what, vids) in [("forwards", &self.kept), ("has yielded", &self.yielded)] {
+            match vids.len() {
+                0 => {}
+                1 => write!(f, "; this host {what} VLAN {vids}")?,
+                _ => write!(f, "; this host {what} VLANs {vids}")?,
+            }
+        }
+        Ok(())
+    }
+}
+
+impl Segment {
+    /// Notes since when each peer has been in conflict. A start or a hand-over looks like one for a moment.
+    pub(super) fn time_conflicts(&mut self, context: &Context<'_>) {
+        let found: Vec<_> = self.peers.values().map(|peer| self.conflict(context, peer)).collect();
+        for (peer, conflict) in self.peers.values_mut().zip(found) {
+            let due =
+                peer.conflict.take().map_or(context.now + context.hold_time(), |(due, _)| due);
+            peer.conflict = conflict.map(|conflict| (due, conflict));
+        }
+    }
+
+    fn conflict(&self, context: &Context<'_>, peer: &Peer) -> Option<Conflict> {
+        let claim = &peer.claim;
+        let own = self.entitled.union(&self.adopted);
+        let is_one_static = (context.basis == Basis::Static) != (claim.basis == Basis::Static);
+        let (cause, contested) = if !peer.is_verified() {
+            (Cause::Unverified, peer.forwarded().intersection(&own))
+        } else if !peer.is_same_site {
+            (Cause::OtherSite, peer.claimed().intersection(&own))
+        } else if !peer.is_member() && is_one_static {
+            (Cause::SplitCluster, own)
+        } else {
+            // An entitled host asks for what was adopted from it, and a resigned one is asked.
+            let entitled = self.entitled.difference(&self.adopted);
+            let contested = claim.entitled.union(&claim.requested).intersection(&entitled);
+            let doubled = peer.forwarded().intersection(&self.forwarded.vids);
+            let cause = if peer.is_member() { Cause::Diverged } else { Cause::SplitCluster };
+            (cause, contested.union(&doubled))
+        };
+        let kept = contested.intersection(&self.forwarded.vids);
+        let yielded = contested.difference(&kept);
+        let stands = if peer.is_member() {
+            peer.is_live(context.now)
+        } else {
+            !peer.is_expired(context.now) || !yielded.is_empty()
+        };
+        let (gateway, host, vtep) = (self.name.clone(), claim.host.clone(), claim.vtep);
+        (stands && !contested.is_empty()).then_some(Conflict {
+            gateway,
+            host,
+            vtep,
+            cause,
+            kept,
+            yielded,
+        })
+    }
+}

@@ -1,0 +1,266 @@
+//! The wire format of a claim. Numbers are big endian.
+//!
+//! | octets | field |
+//! |---|---|
+//! | 4, 1 | `SLCL`, version 1 |
+//! | 1, 1 | [`Flags`], [`Basis`] |
+//! | 8, 8, 2 | run; time stamp in nanoseconds; hold time in milliseconds |
+//! | 4 | digest of the gateway bridge's name |
+//! | 2, 4, 4 x 4 | [`Overlay`]: VID, VNI, digests of VTEPs |
+//! | 16 | the sender's VTEP, IPv4 as a mapped address; zero without one |
+//! | 1, n | the sender's name |
+//! | 1, 16 each | echoes: run, time stamp |
+//! | 2, n | two bits for each VID from 0, lowest first: 1 requested, 2 entitled, 3 adopted |
+//! | 16 | HMAC-SHA256 over all before it, first half; zero without a key |
+
+use std::net::{IpAddr, Ipv6Addr};
+use std::time::Duration;
+
+use bridge_model::key::{ClusterKey, TAG_LEN};
+use bridge_model::topology::VlanSet;
+use bridge_model::types::{Name, VlanId};
+
+const MAGIC: [u8; 5] = *b"SLCL\x01";
+/// The most echoes in one claim. With more peers they take turns.
+pub(super) const MAX_ECHOES: usize = 3;
+const FIXED_LEN: usize = 71;
+const MAX_STATES_LEN: usize = 1024;
+const _: () = assert!(
+    FIXED_LEN + Name::MAX_LEN + MAX_ECHOES * 16 + MAX_STATES_LEN + TAG_LEN
+        <= crate::heartbeat::MAX_LEN
+);
+
+/// Identifies one run of a gateway's process. The lower one wins a tie.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Run(pub u64);
+
+impl Run {
+    /// Orders runs by their start on the wall clock. A wrong clock only changes who wins a tie.
+    pub const fn new(since_epoch: Duration, random: u64) -> Self {
+        Self(since_epoch.as_secs() << 30 | random >> 34)
+    }
+}
+
+/// What entitles a host to VIDs, in ascending rank.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Basis {
+    /// The static election.
+    #[default]
+    Static,
+    /// An assignment, but the arbiters have not acknowledged this run yet.
+    AwaitingLease,
+    /// Leases.
+    Leased,
+}
+
+/// The sender's state on the segment.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[expect(clippy::struct_excessive_bools, reason = "one for each flag of the packet")]
+pub struct Flags {
+    /// It keeps shared VIDs closed by rule C2.
+    pub is_listening: bool,
+    /// Its workers obey every claim that it echoes.
+    pub is_settled: bool,
+    /// It gives up any VID that a member requests.
+    pub has_resigned: bool,
+    /// Its process is about to end, and opens nothing any more.
+    pub is_leaving: bool,
+    /// This copy goes to a host that the sender counts as a sibling.
+    pub is_for_sibling: bool,
+}
+
+/// Where one VLAN of the sender leads. Hosts of different sites compare this.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct Overlay {
+    /// The VLAN.
+    pub vid: Option<VlanId>,
+    /// The VNI of its bridge; zero without one.
+    pub vni: u32,
+    /// Digests of some VTEPs of the sender's site.
+    pub vteps: [u32; 4],
+}
+
+/// What a gateway announces about one segment. The three sets of VIDs are disjoint.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Claim {
+    /// The sender.
+    pub host: Name,
+    /// Its VTEP.
+    pub vtep: Option<IpAddr>,
+    /// Its run.
+    pub run: Run,
+    /// Its clock, which orders the claims of a run.
+    pub stamp: Duration,
+    /// The silence after which it counts as gone.
+    pub hold_time: Duration,
+    /// A digest of the gateway bridge's name.
+    pub segment: u32,
+    /// What entitles it.
+    pub basis: Basis,
+    /// Its state.
+    pub flags: Flags,
+    /// Where one of its VLANs leads.
+    pub overlay: Overlay,
+    /// The newest time stamps that it has received.
+    pub echoes: Vec<(Run, Duration)>,
+    /// VIDs that it keeps closed and wants to open.
+    pub requested: VlanSet,
+    /// VIDs that it forwards by its basis.
+    pub entitled: VlanSet,
+    /// VIDs that it has adopted.
+    pub adopted: VlanSet,
+}
+
+/// A claim that has arrived.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Received {
+    /// Its content.
+    pub claim: Claim,
+    /// It is sealed with this cluster's key.
+    pub is_authentic: bool,
+}
+
+impl Claim {
+    /// Whether a payload is meant as a claim.
+    pub fn is_in(payload: &[u8]) -> bool {
+        payload.starts_with(&MAGIC)
+    }
+
+    /// The VIDs that the sender forwards.
+    pub fn forwarded(&self) -> VlanSet {
+        self.entitled.union(&self.adopted)
+    }
+
+    /// The payload of a datagram or of a probe's envelope.
+    pub fn seal(&self, key: Option<&ClusterKey>) -> Vec<u8> {
+        let nanos = |time: Duration| u64::try_from(time.as_nanos()).unwrap_or(u64::MAX);
+        let vtep = match self.vtep {
+            Some(IpAddr::V4(address)) => address.to_ipv6_mapped(),
+            Some(IpAddr::V6(address)) => address,
+            None => Ipv6Addr::UNSPECIFIED,
+        };
+        let (name, states) = (self.host.as_str().as_bytes(), self.states());
+        let mut bytes = MAGIC.to_vec();
+        bytes.extend([self.flags.to_octet(), self.basis as u8]);
+        bytes.extend(self.run.0.to_be_bytes());
+        bytes.extend(nanos(self.stamp).to_be_bytes());
+        bytes.extend(u16::try_from(self.hold_time.as_millis()).unwrap_or(u16::MAX).to_be_bytes());
+        bytes.extend(self.segment.to_be_bytes());
+        bytes.extend(self.overlay.vid.map_or(0, VlanId::get).to_be_bytes());
+        bytes.extend(self.overlay.vni.to_be_bytes());
+        bytes.extend(self.overlay.vteps.into_iter().flat_map(u32::to_be_bytes));
+        bytes.extend(vtep.octets());
+        bytes.push(u8::try_from(name.len()).unwrap_or(u8::MAX));
+        bytes.extend(name);
+        bytes.push(u8::try_from(self.echoes.len()).unwrap_or(u8::MAX));
+        for (run, stamp) in &self.echoes {
+            bytes.extend([run.0, nanos(*stamp)].into_iter().flat_map(u64::to_be_bytes));
+        }
+        bytes.extend(u16::try_from(states.len()).unwrap_or(u16::MAX).to_be_bytes());
+        bytes.extend(states);
+        bytes.extend(key.map(|key| key.tag(&bytes)).unwrap_or_default());
+        bytes
+    }
+
+    fn states(&self) -> Vec<u8> {
+        let mut states = Vec::new();
+        for (state, vids) in (1..).zip([&self.requested, &self.entitled, &self.adopted]) {
+            for vid in vids.iter().map(|vid| usize::from(vid.get())) {
+                states.resize(states.len().max(vid / 4 + 1), 0);
+                states[vid / 4] |= state << (vid % 4 * 2);
+            }
+        }
+        states
+    }
+
+    /// Reads a payload, whatever key has sealed it. Padding may follow.
+    pub fn open(payload: &[u8], key: Option<&ClusterKey>) -> Option<Received> {
+        let mut reader = Reader(payload.strip_prefix(&MAGIC)?);
+        let claim = Self::read(&mut reader)?;
+        let body = payload.get(..payload.len() - reader.0.len())?;
+        let tag = reader.slice(TAG_LEN)?;
+        Some(Received { claim, is_authentic: key.is_some_and(|key| key.verifies(body, tag)) })
+    }
+
+    fn read(reader: &mut Reader<'_>) -> Option<Self> {
+        let [flags, basis] = reader.array()?;
+        let basis =
+            *[Basis::Static, Basis::AwaitingLease, Basis::Leased].get(usize::from(basis))?;
+        let (run, stamp) = reader.stamp()?;
+        let hold_time = Duration::from_millis(reader.u16()?.into());
+        let segment = reader.u32()?;
+        let overlay = Overlay {
+            vid: VlanId::new(reader.u16()?).ok(),
+            vni: reader.u32()?,
+            vteps: [reader.u32()?, reader.u32()?, reader.u32()?, reader.u32()?],
+        };
+        let vtep = Ipv6Addr::from(reader.array::<16>()?);
+        let [name_len] = reader.array()?;
+        let host = str::from_utf8(reader.slice(name_len.into())?).ok()?.parse().ok()?;
+        let [echo_count] = reader.array()?;
+        let echoes = (0..echo_count).map(|_| reader.stamp()).collect::<Option<_>>()?;
+        let states_len = reader.u16()?.into();
+        let states = reader.slice(states_len)?.iter();
+        let states = states.flat_map(|octet| [0, 2, 4, 6].map(|shift| octet >> shift & 3));
+        let mut sets: [VlanSet; 4] = Default::default();
+        for (vid, state) in VlanId::all().zip(states.skip(1)) {
+            sets[usize::from(state)].insert(vid);
+        }
+        let [_, requested, entitled, adopted] = sets;
+        Some(Self {
+            host,
+            vtep: (!vtep.is_unspecified()).then(|| vtep.to_canonical()),
+            run,
+            stamp,
+            hold_time,
+            segment,
+            basis,
+            flags: Flags::from_octet(flags),
+            overlay,
+            echoes,
+            requested,
+            entitled,
+            adopted,
+        })
+    }
+}
+
+impl Flags {
+    fn from_octet(octet: u8) -> Self {
+        let [is_listening, is_settled, has_resigned, is_leaving, is_for_sibling] =
+            std::array::from_fn(|bit| octet >> bit & 1 == 1);
+        Self { is_listening, is_settled, has_resigned, is_leaving, is_for_sibling }
+    }
+
+    fn to_octet(self) -> u8 {
+        let Self { is_listening, is_settled, has_resigned, is_leaving, is_for_sibling } = self;
+        let bits = [is_listening, is_settled, has_resigned, is_leaving, is_for_sibling];
+        bits.into_iter().rfold(0, |octet, bit| octet << 1 | u8::from(bit))
+    }
+}
+
+/// The unread rest of a payload.
+struct Reader<'a>(&'a [u8]);
+
+impl<'a> Reader<'a> {
+    fn slice(&mut self, len: usize) -> Option<&'a [u8]> {
+        self.0.split_off(..len)
+    }
+
+    fn array<const N: usize>(&mut self) -> Option<[u8; N]> {
+        self.slice(N)?.try_into().ok()
+    }
+
+    fn u16(&mut self) -> Option<u16> {
+        self.array().map(u16::from_be_bytes)
+    }
+
+    fn u32(&mut self) -> Option<u32> {
+        self.array().map(u32::from_be_bytes)
+    }
+
+    fn stamp(&mut self) -> Option<(Run, Duration)> {
+        let [run, nanos] = [self.array()?, self.array()?].map(u64::from_be_bytes);
+        Some((Run(run), Duration::from_nanos(nanos)))
+    }
+}

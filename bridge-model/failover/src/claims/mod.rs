@@ -1,0 +1,342 @@
+//! Claims: gateways announce what they forward, listen before they open a VLAN, and hand VLANs over without arbiters.
+//! `docs/design/claims.md` has the rules.
+//!
+//! The [`Gateway`](crate::gateway::Gateway) owns this machine, and has its [`Verdict`]s compiled.
+
+mod decide;
+mod findings;
+mod format;
+mod peers;
+mod segment;
+mod site;
+mod transmit;
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::net::IpAddr;
+use std::time::Duration;
+
+use bridge_model::compile::{Verdict, Verdicts};
+use bridge_model::topology::VlanSet;
+use bridge_model::types::{Name, VlanId};
+
+use self::decide::Presence;
+pub use self::findings::{Cause, Conflict};
+pub use self::format::{Basis, Claim, Flags, Overlay, Received, Run};
+use self::segment::Segment;
+use self::site::{Layout, Site};
+use crate::gateway::Host;
+use crate::{Timing, Vids};
+
+/// By which path a claim has come.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Source {
+    /// By this trunk, in this VLAN.
+    Trunk(Name, VlanId),
+    /// Over the underlay, from this address.
+    Underlay(IpAddr),
+    /// By the socket of the heartbeats.
+    Management,
+}
+
+/// Where a claim goes.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Destination {
+    /// Into this trunk, in this VLAN.
+    Trunk(Name, VlanId),
+    /// Over the underlay.
+    Underlay(IpAddr),
+    /// To the cluster addresses of this host, if it is a member.
+    Management(Name),
+}
+
+/// A claim to seal and send.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Outgoing {
+    /// The claim.
+    pub claim: Claim,
+    /// Where to.
+    pub to: Vec<Destination>,
+}
+
+/// What the operator and the cluster tell the machine.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Setting {
+    /// Whether this host is drained.
+    Drained(bool),
+    /// Whether a member runs a release that does not follow claims.
+    LegacyMembers(bool),
+    /// Whether the operator has declared the silent siblings off.
+    Alone(bool),
+    /// The process ends once it [has left](Claims::has_left).
+    Leaving,
+}
+
+/// What the rest of the gateway knows at a turn.
+#[derive(Debug, Default)]
+pub(crate) struct Facts {
+    /// The VIDs that the assignment gives this host now; `None`: the static election decides.
+    pub(crate) leased: Option<Vids>,
+    /// A majority of the arbiters acknowledges this host.
+    pub(crate) has_lease: bool,
+    pub(crate) unusable: BTreeSet<Name>,
+    /// The hosts whose heartbeats arrive, and that are not stopping.
+    pub(crate) heartbeating: BTreeSet<Name>,
+}
+
+/// What all segments share during a turn.
+#[derive(Clone, Copy)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+struct Context<'a> {
+    now: Duration,
+    run: Run,
+    basis: Basis,
+    timing: Timing,
+    site: &'a Site,
+    facts: &'a Facts,
+    is_drained: bool,
+    is_leaving: bool,
+    is_alone: bool,
+    has_legacy_members: bool,
+}
+
+impl Context<'_> {
+    fn hold_time(&self) -> Duration {
+        self.timing.claim_hold()
+    }
+}
+
+/// The claims of one host, on all segments.
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub struct Claims {
+    run: Run,
+    site: Site,
+    basis: Basis,
+    segments: BTreeMap<Name, Segment>,
+    /// The time of the last turn. Time stamps must rise.
+    stamp: Duration,
+    leaving_since: Option<Duration>,
+    is_drained: bool,
+    is_alone: bool,
+    has_legacy_members: bool,
+    /// A verdict has changed since the gateway last asked.
+    has_news: bool,
+}
+
+impl Claims {
+    /// For a host that runs its first tables.
+    pub(crate) fn new(now: Duration, run: Run, host: Host<'_>) -> Self {
+        let mut claims = Self {
+            run,
+            site: Site::new(host),
+            basis: Basis::Static,
+            segments: BTreeMap::new(),
+            stamp: now,
+            leaving_since: None,
+            is_drained: false,
+            is_alone: false,
+            has_legacy_members: false,
+            has_news: false,
+        };
+        claims.publish(now, host);
+        claims
+    }
+
+    /// The tables of `host` are about to be published.
+    pub(crate) fn publish(&mut self, now: Duration, host: Host<'_>) {
+        let Some(verdicts) = &host.view.verdicts else { return };
+        let layouts = Layout::of_all(host);
+        self.site = Site::new(host);
+        self.segments.retain(|name, _| layouts.contains_key(name));
+        self.has_news |= verdicts.keys().any(|name| !layouts.contains_key(name));
+        for (name, layout) in layouts {
+            let verdict = verdicts.get(&name).cloned().unwrap_or_default();
+            let segment =
+                self.segments.entry(name.clone()).or_insert_with(|| Segment::new(now, name));
+            segment.publish(now, layout, verdict);
+        }
+    }
+
+    /// Every worker runs the tables that were published last.
+    pub(crate) fn retire_tables(&mut self) {
+        self.segments.values_mut().for_each(Segment::retire_tables);
+    }
+
+    pub(crate) fn set(&mut self, now: Duration, setting: Setting) {
+        match setting {
+            Setting::Drained(is_drained) => self.is_drained = is_drained,
+            Setting::LegacyMembers(are_there) => self.has_legacy_members = are_there,
+            Setting::Leaving => self.leaving_since = self.leaving_since.or(Some(now)),
+            Setting::Alone(is_alone) => {
+                if std::mem::replace(&mut self.is_alone, is_alone) && !is_alone {
+                    self.segments.values_mut().for_each(|one| one.adopted = VlanSet::default());
+                }
+            }
+        }
+        self.invalidate();
+    }
+
+    /// The [`Facts`] have changed.
+    pub(crate) fn invalidate(&mut self) {
+        self.segments.values_mut().for_each(|segment| segment.is_dirty = true);
+    }
+
+    /// When the next turn has work, even without a received claim.
+    pub fn due(&self) -> Option<Duration> {
+        self.segments.values().map(Segment::due).min()
+    }
+
+    /// Takes claims in, decides, and returns the claims to send.
+    pub(crate) fn turn(
+        &mut self,
+        now: Duration,
+        facts: &Facts,
+        received: &[(Source, Received)],
+    ) -> Vec<Outgoing> {
+        self.stamp = now.max(self.stamp + Duration::from_nanos(1));
+        self.basis = match (&facts.leased, facts.has_lease) {
+            (None, _) => Basis::Static,
+            (Some(_), true) => Basis::Leased,
+            (Some(_), false) => self.basis.max(Basis::AwaitingLease),
+        };
+        let context = Context {
+            now: self.stamp,
+            run: self.run,
+            basis: self.basis,
+            timing: self.timing(),
+            site: &self.site,
+            facts,
+            is_drained: self.is_drained,
+            is_leaving: self.leaving_since.is_some(),
+            is_alone: self.is_alone,
+            has_legacy_members: self.has_legacy_members,
+        };
+        let mut outgoing = Vec::new();
+        for segment in self.segments.values_mut() {
+            for (source, received) in received {
+                if received.claim.run != self.run && segment.is_addressed(source, &received.claim) {
+                    segment.receive(&context, source, received);
+                }
+            }
+            if segment.due() <= now {
+                let before = segment.verdict.clone();
+                outgoing.extend(segment.review(&context));
+                self.has_news |= segment.verdict != before;
+            }
+        }
+        let is_back = |segment: &Segment| {
+            let mut siblings = segment.layout.siblings.keys();
+            siblings.any(|host| {
+                matches!(segment.presence(&context, host), Presence::Ready | Presence::Resigned)
+            })
+        };
+        if self.is_alone && (self.basis == Basis::Static || facts.has_lease) {
+            self.is_alone = !self.segments.values().any(is_back);
+        }
+        outgoing
+    }
+
+    pub(crate) fn timing(&self) -> Timing {
+        Timing::of(self.site.topology.failover_timers())
+    }
+
+    pub(crate) fn take_news(&mut self) -> bool {
+        std::mem::take(&mut self.has_news)
+    }
+
+    /// The verdicts for the next tables, and the VIDs that they open and `running` does not.
+    pub(crate) fn issue_verdicts(&mut self, running: &Verdicts) -> (Verdicts, Vids) {
+        let (mut verdicts, mut gained) = (Verdicts::new(), Vids::new());
+        for (name, segment) in &mut self.segments {
+            let (old, new) =
+                (running.get(name).cloned().unwrap_or_default(), segment.issue_verdict());
+            let [before, after] = [&old, &new].map(|one| segment.open_under(one, &self.site.host));
+            let opened = after.difference(&before);
+            gained.extend((!opened.is_empty()).then(|| (name.clone(), opened)));
+            verdicts.extend((new != Verdict::default()).then(|| (name.clone(), new)));
+        }
+        (verdicts, gained)
+    }
+
+    /// Until when workers may forward VIDs of a segment that a sibling would open on silence.
+    pub(crate) fn deadline(&self, segment: &Name) -> Duration {
+        self.segments.get(segment).map_or(Duration::ZERO, |segment| segment.deadline)
+    }
+
+    /// The VIDs that this host has adopted.
+    pub fn adopted(&self) -> Vids {
+        let adopting = self.segments.iter().filter(|(_, segment)| !segment.adopted.is_empty());
+        adopting.map(|(name, segment)| (name.clone(), segment.adopted.clone())).collect()
+    }
+
+    /// Whether the workers run the newest decisions.
+    pub fn is_settled(&self) -> bool {
+        self.segments.values().all(|segment| !segment.is_dirty && segment.is_settled())
+    }
+
+    /// Whether this host forwards every VID that it carries.
+    pub fn forwards_all(&self) -> bool {
+        let mut segments = self.segments.values();
+        segments.all(|one| one.layout.own.carried.difference(&one.forwarded.vids).is_empty())
+    }
+
+    /// Whether the operator's word that the silent siblings are off still holds.
+    pub const fn is_alone(&self) -> bool {
+        self.is_alone
+    }
+
+    /// Whether another host carries a linked VLAN of this one.
+    pub fn has_siblings(&self) -> bool {
+        self.segments.keys().any(|segment| self.is_shared(segment))
+    }
+
+    pub(crate) fn is_shared(&self, segment: &Name) -> bool {
+        self.segments.get(segment).is_some_and(|segment| !segment.layout.shared.is_empty())
+    }
+
+    /// Whether `host` would take the VIDs of `segment` if this host resigned.
+    pub fn is_ready(&self, host: &Name, segment: &Name) -> bool {
+        let mut runs = self.segments.get(segment).into_iter().flat_map(|one| one.runs_of(host));
+        runs.any(|run| run.is_member() && run.is_live(self.stamp) && !run.claim.flags.has_resigned)
+    }
+
+    /// By host, the VIDs that live gateways of this site announce as forwarded.
+    pub fn of_peers(&self, now: Duration) -> BTreeMap<Name, Vids> {
+        let mut forwarded: BTreeMap<Name, Vids> = BTreeMap::new();
+        for (name, segment) in &self.segments {
+            let runs = segment.layout.siblings.keys().flat_map(|host| segment.runs_of(host));
+            for run in runs.filter(|run| run.is_live(now)) {
+                let of_host = forwarded.entry(run.claim.host.clone()).or_default();
+                of_host.entry(name.clone()).or_default().add(&run.forwarded());
+            }
+        }
+        forwarded
+    }
+
+    /// The conflicts that have lasted for the hold time.
+    pub fn conflicts(&self) -> Vec<Conflict> {
+        let peers = self.segments.values().flat_map(|segment| segment.peers.values());
+        let timed = peers.filter_map(|peer| peer.conflict.as_ref());
+        timed.filter(|(due, _)| self.stamp >= *due).map(|(_, conflict)| conflict.clone()).collect()
+    }
+
+    /// Whether the siblings of a leaving host have taken its place, or have had the time for it.
+    pub fn has_left(&self, now: Duration) -> bool {
+        let is_confirmed = |segment: &Segment| {
+            let left_at = segment.transmitter.left_at();
+            let members =
+                segment.peers.values().filter(|peer| peer.is_member() && peer.is_live(now));
+            let mut staying = members.filter(|peer| !peer.claim.flags.is_leaving);
+            segment.layout.trunks.is_empty()
+                || staying.all(|peer| {
+                    peer.claim.flags.is_settled && left_at.is_some_and(|at| peer.has_seen(at))
+                })
+        };
+        self.leaving_since.is_some_and(|since| {
+            now >= since + self.timing().claim_hold() || self.segments.values().all(is_confirmed)
+        })
+    }
+}
+
+#[cfg(test)]
+mod tests;

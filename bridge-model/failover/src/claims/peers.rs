@@ -1,0 +1,254 @@
+//! The other claimants of a segment: which claims are taken in, how far they are trusted, and when they expire.
+
+use std::cmp::Reverse;
+use std::time::Duration;
+
+use bridge_model::topology::VlanSet;
+use bridge_model::types::Name;
+
+use super::segment::Segment;
+use super::{Basis, Claim, Conflict, Context, Received, Run, Source};
+
+/// The most peers of a segment at each level of trust. An end host can make up any number.
+const MAX_PEERS: usize = 32;
+/// A claim that expires does so after this many hold times, since some come only once in each.
+const EXPIRY: u32 = 3;
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) enum Trust {
+    /// An end host could have sent the claim.
+    Unverified,
+    /// It came from the underlay, without this cluster's seal.
+    Foreign,
+    Member,
+}
+
+/// The higher rank keeps a contested VID (rule C7).
+pub(super) type Rank = (bool, Basis, Reverse<Run>);
+
+/// One run of another gateway.
+#[derive(Debug)]
+pub(super) struct Peer {
+    /// The newest one.
+    pub(super) claim: Claim,
+    pub(super) trust: Trust,
+    pub(super) heard: Duration,
+    /// When it last showed that it is on this segment.
+    seen_on_segment: Duration,
+    /// The newest time stamp of this host that it has echoed.
+    pub(super) echo: Option<Duration>,
+    /// It runs this site, or another revision of it, so all its VIDs mean the same here.
+    pub(super) is_same_site: bool,
+    /// Otherwise: the VIDs that it joins to the same overlay.
+    overlap: VlanSet,
+    /// The VIDs that this host has yielded to it.
+    pub(super) won: VlanSet,
+    /// The conflict with it, and from when that is reported.
+    pub(super) conflict: Option<(Duration, Conflict)>,
+}
+
+impl Peer {
+    fn new(now: Duration, claim: Claim, trust: Trust) -> Self {
+        Self {
+            claim,
+            trust,
+            heard: now,
+            seen_on_segment: now,
+            echo: None,
+            is_same_site: false,
+            overlap: VlanSet::default(),
+            won: VlanSet::default(),
+            conflict: None,
+        }
+    }
+
+    pub(super) fn is_verified(&self) -> bool {
+        self.trust > Trust::Unverified
+    }
+
+    pub(super) fn is_member(&self) -> bool {
+        self.trust == Trust::Member
+    }
+
+    pub(super) fn is_live(&self, now: Duration) -> bool {
+        now < self.heard + self.claim.hold_time
+    }
+
+    pub(super) fn is_expired(&self, now: Duration) -> bool {
+        now >= self.seen_on_segment + self.claim.hold_time * EXPIRY
+    }
+
+    /// Whether it has stopped in order.
+    pub(super) fn has_left(&self, now: Duration) -> bool {
+        let flags = self.claim.flags;
+        self.is_member() && flags.is_leaving && (flags.is_settled || !self.is_live(now))
+    }
+
+    /// Whether its claim is an answer to what this host has announced since `stamp`.
+    pub(super) fn has_seen(&self, stamp: Duration) -> bool {
+        self.echo >= Some(stamp)
+    }
+
+    pub(super) const fn rank(&self) -> Rank {
+        (!self.claim.flags.is_listening, self.claim.basis, Reverse(self.claim.run))
+    }
+
+    pub(super) fn forwarded(&self) -> VlanSet {
+        self.relevant(self.claim.forwarded())
+    }
+
+    pub(super) fn requested(&self) -> VlanSet {
+        self.relevant(self.claim.requested.clone())
+    }
+
+    pub(super) fn claimed(&self) -> VlanSet {
+        self.forwarded().union(&self.requested())
+    }
+
+    fn relevant(&self, vids: VlanSet) -> VlanSet {
+        if self.is_same_site { vids } else { vids.intersection(&self.overlap) }
+    }
+}
+
+impl Segment {
+    /// The verified runs of a host of this site. There are two after a quick restart, or of a clone.
+    pub(super) fn runs_of<'a>(&'a self, host: &'a Name) -> impl Iterator<Item = &'a Peer> + Clone {
+        let verified = self.peers.values().filter(|peer| peer.is_verified() && peer.is_same_site);
+        verified.filter(move |peer| peer.claim.host == *host)
+    }
+
+    /// Whether a claim can concern this segment.
+    pub(super) fn is_addressed(&self, source: &Source, claim: &Claim) -> bool {
+        match source {
+            Source::Trunk(trunk, _) => self.layout.trunks.contains_key(trunk),
+            Source::Underlay(_) | Source::Management => {
+                claim.segment == self.digest || self.peers.contains_key(&(claim.run, claim.segment))
+            }
+        }
+    }
+
+    pub(super) fn receive(&mut self, context: &Context<'_>, source: &Source, received: &Received) {
+        let (Context { now, site, .. }, claim) = (*context, &received.claim);
+        let key = (claim.run, claim.segment);
+        let echo = claim.echoes.iter().find(|(run, stamp)| *run == context.run && *stamp <= now);
+        let echo = echo.map(|(_, stamp)| *stamp);
+        let trust = self.trust(context, source, received, echo);
+        let is_of_site = received.is_authentic
+            || claim.host != site.host
+                && site.topology.hosts.contains_key(&claim.host)
+                && claim.vtep == site.vtep(&claim.host);
+        let is_other_segment = claim.segment != self.digest;
+        if is_of_site && is_other_segment {
+            // Two segments of one site on one VLAN are for loop detection to judge.
+            return;
+        }
+        let vni = claim.overlay.vid.and_then(|vid| site.vni(&self.name, vid));
+        let is_same_overlay = vni == Some(claim.overlay.vni)
+            && (self.peers.contains_key(&key) || site.shares_vtep(claim));
+        let is_same_site = received.is_authentic
+            || is_of_site && self.layout.siblings.contains_key(&claim.host)
+            || is_same_overlay && claim.flags.is_for_sibling && trust == Trust::Foreign;
+        let vid = match source {
+            Source::Trunk(_, vid) => Some(*vid).filter(|vid| claim.overlay.vid == Some(*vid)),
+            Source::Underlay(_) | Source::Management => None,
+        };
+        let is_on_segment = is_same_site || is_same_overlay && vid.is_some();
+        let is_new = !self.peers.contains_key(&key);
+        if is_new && !is_on_segment {
+            return;
+        } else if is_new {
+            self.make_room(trust);
+        }
+        let peer = self.peers.entry(key).or_insert_with(|| Peer::new(now, claim.clone(), trust));
+        if let Some(vid) = vid.filter(|_| is_same_overlay) {
+            if !peer.overlap.contains(vid) && !peer.is_same_site && !is_same_site {
+                self.transmitter.answer_in(vid);
+            }
+            peer.overlap.insert(vid);
+        } else if let Some(vid) = claim.overlay.vid.filter(|_| !is_same_overlay)
+            && trust >= peer.trust
+        {
+            peer.overlap.remove(vid);
+        }
+        let is_newer = match (trust > Trust::Unverified, peer.is_verified()) {
+            (true, false) => true,
+            (false, true) => false,
+            _ => is_new || claim.stamp > peer.claim.stamp,
+        };
+        if is_newer {
+            let is_unanswered = echo.is_none() || claim.flags.is_listening;
+            let has_changed = !claim.has_same_state(&peer.claim) || trust != peer.trust;
+            if is_new || has_changed || is_unanswered && claim.hold_time < context.hold_time() {
+                self.transmitter.answer();
+            }
+            peer.is_same_site = is_same_site || peer.is_same_site && peer.is_verified();
+            peer.echo = echo.or(peer.echo.filter(|_| peer.is_verified()));
+            (peer.claim, peer.trust, peer.heard) = (claim.clone(), trust, now);
+            let announced = if peer.is_verified() { claim.hold_time } else { Duration::ZERO };
+            peer.claim.hold_time = announced.max(context.hold_time());
+        }
+        if is_on_segment && peer.is_live(now) {
+            peer.seen_on_segment = peer.heard;
+            self.transmitter.prefer(vid.filter(|_| trust >= peer.trust || !peer.is_member()));
+        }
+        self.is_dirty = true;
+    }
+
+    fn trust(
+        &self,
+        context: &Context<'_>,
+        source: &Source,
+        Received { claim, is_authentic }: &Received,
+        echo: Option<Duration>,
+    ) -> Trust {
+        let is_verified = match source {
+            Source::Management => *is_authentic,
+            Source::Underlay(from) => context.site.trusts(claim, *from),
+            // An end host can replay a claim of an earlier run, which cannot echo a recent time stamp.
+            Source::Trunk(..) => {
+                let known = self.peers.get(&(claim.run, claim.segment));
+                let is_fresh = echo.is_some_and(|echo| context.now < echo + context.hold_time());
+                *is_authentic && (is_fresh || known.is_some_and(Peer::is_verified))
+            }
+        };
+        match (is_verified, is_authentic) {
+            (true, true) => Trust::Member,
+            (true, false) => Trust::Foreign,
+            (false, _) => Trust::Unverified,
+        }
+    }
+
+    fn make_room(&mut self, trust: Trust) {
+        let alike = self.peers.iter().filter(|(_, peer)| peer.trust == trust);
+        if alike.clone().count() >= MAX_PEERS
+            && let Some((&oldest, _)) = alike.min_by_key(|(_, peer)| peer.heard)
+        {
+            self.peers.remove(&oldest);
+        }
+    }
+
+    pub(super) fn expire_peers(&mut self, context: &Context<'_>) {
+        let now = context.now;
+        let is_over = |peer: &Peer| {
+            let host = &peer.claim.host;
+            let is_sibling = peer.is_same_site && self.layout.siblings.contains_key(host);
+            if !(peer.is_verified() && is_sibling) || self.layout.trunks.is_empty() {
+                return peer.is_expired(now);
+            }
+            let has_restarted = self.runs_of(host).any(|run| run.heard > peer.heard);
+            if peer.has_left(now) {
+                return has_restarted;
+            }
+            self.is_silent(now, peer) && (has_restarted || context.facts.has_lease)
+        };
+        let over = self.peers.iter().filter(|(_, peer)| is_over(peer));
+        for key in over.map(|(key, _)| *key).collect::<Vec<_>>() {
+            self.peers.remove(&key);
+        }
+    }
+
+    /// Silence counts only while this host runs and its trunk is up.
+    pub(super) fn is_silent(&self, now: Duration, peer: &Peer) -> bool {
+        now >= peer.heard.max(self.listening_since) + peer.claim.hold_time
+    }
+}

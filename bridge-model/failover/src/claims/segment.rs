@@ -1,0 +1,218 @@
+//! This host's state on one segment: listening (rule C2), the workers' deadline, and which tables may still run.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bridge_model::compile::Verdict;
+use bridge_model::topology::VlanSet;
+use bridge_model::types::Name;
+
+use super::peers::Peer;
+use super::site::{Layout, name_digest};
+use super::transmit::Transmitter;
+use super::{Basis, Context, Outgoing, Run};
+
+/// A new trunk has this many hold times to come up before its host resigns. Otherwise the gateway that boots
+/// first would get all VLANs.
+const START_GRACE: u32 = 3;
+
+#[derive(Debug)]
+#[expect(clippy::struct_excessive_bools, reason = "independent facts")]
+pub(super) struct Segment {
+    pub(super) name: Name,
+    pub(super) digest: u32,
+    pub(super) layout: Layout,
+    /// By run, and by the digest of the peer's gateway bridge.
+    pub(super) peers: BTreeMap<(Run, u32), Peer>,
+    pub(super) transmitter: Transmitter,
+    /// Something has happened since the last review.
+    pub(super) is_dirty: bool,
+    /// When the segment was configured, until this host has been able to use it.
+    starting_since: Option<Duration>,
+    /// Since when the trunk has been up and this host has run without a stall.
+    pub(super) listening_since: Duration,
+    /// It has listened for long enough since then.
+    pub(super) is_informed: bool,
+    /// The deadline has passed, and is not renewed before the workers run an informed verdict.
+    is_suspended: bool,
+    pub(super) has_resigned: bool,
+    /// Until when workers may forward VIDs that a sibling would open on silence.
+    pub(super) deadline: Duration,
+    pub(super) verdict: Verdict,
+    /// The verdicts of all tables that run or are being compiled, oldest first.
+    in_tables: Vec<Verdict>,
+    /// The verdict of the newest published tables.
+    published: Verdict,
+    /// What the static election gave this host in older tables that may still run.
+    elected_before: VlanSet,
+    pub(super) entitled: VlanSet,
+    pub(super) adopted: VlanSet,
+    pub(super) requested: Tracked,
+    pub(super) forwarded: Tracked,
+    /// Since when VIDs have waited for a lease.
+    pub(super) vacant_since: Option<Duration>,
+}
+
+/// VIDs that this host announces. A claim that echoes `grown` or a later time stamp knows of them all.
+#[derive(Debug, Default)]
+pub(super) struct Tracked {
+    pub(super) vids: VlanSet,
+    pub(super) grown: Duration,
+}
+
+impl Tracked {
+    pub(super) fn set(&mut self, now: Duration, vids: VlanSet) {
+        if !vids.difference(&self.vids).is_empty() {
+            self.grown = now;
+        }
+        self.vids = vids;
+    }
+}
+
+impl Segment {
+    pub(super) fn new(now: Duration, name: Name) -> Self {
+        Self {
+            digest: name_digest(&name),
+            name,
+            layout: Layout::default(),
+            peers: BTreeMap::new(),
+            transmitter: Transmitter::default(),
+            is_dirty: true,
+            starting_since: Some(now),
+            listening_since: now,
+            is_informed: false,
+            is_suspended: true,
+            has_resigned: false,
+            deadline: Duration::ZERO,
+            verdict: Verdict::default(),
+            in_tables: Vec::new(),
+            published: Verdict::default(),
+            elected_before: VlanSet::default(),
+            entitled: VlanSet::default(),
+            adopted: VlanSet::default(),
+            requested: Tracked::default(),
+            forwarded: Tracked::default(),
+            vacant_since: None,
+        }
+    }
+
+    /// When the next review is due.
+    pub(super) const fn due(&self) -> Duration {
+        if self.is_dirty { Duration::ZERO } else { self.transmitter.next_round() }
+    }
+
+    /// Tables with this layout and verdict are about to be published.
+    pub(super) fn publish(&mut self, now: Duration, layout: Layout, verdict: Verdict) {
+        if !self.layout.is_connected() {
+            self.listening_since = now;
+        }
+        if self.layout.trunks.is_empty() {
+            self.starting_since = Some(now);
+        }
+        if !self.in_tables.contains(&verdict) {
+            self.in_tables.push(verdict.clone());
+        }
+        self.elected_before.add(&self.layout.own.elected);
+        (self.layout, self.published, self.is_dirty) = (layout, verdict, true);
+    }
+
+    /// Hands the verdict to the compiler.
+    pub(super) fn issue_verdict(&mut self) -> Verdict {
+        if self.in_tables.last() != Some(&self.verdict) {
+            self.in_tables.push(self.verdict.clone());
+        }
+        self.verdict.clone()
+    }
+
+    /// Every worker runs the newest published tables.
+    pub(super) fn retire_tables(&mut self) {
+        let running = self.in_tables.iter().rposition(|verdict| *verdict == self.published);
+        self.in_tables.drain(..running.unwrap_or_default());
+        (self.elected_before, self.is_dirty) = (VlanSet::default(), true);
+    }
+
+    pub(super) fn is_settled(&self) -> bool {
+        self.in_tables.iter().all(|verdict| *verdict == self.verdict)
+    }
+
+    /// The VIDs that tables with `verdict` forward.
+    pub(super) fn open_under(&self, verdict: &Verdict, host: &Name) -> VlanSet {
+        let entitled = self.entitled.difference(&verdict.closed(&self.layout.shared));
+        entitled.union(&verdict.adopted_by(host))
+    }
+
+    /// The entitled and the adopted VIDs that a worker may forward, now or with the next tables (rule C1).
+    pub(super) fn exposed(&self, host: &Name) -> (VlanSet, VlanSet) {
+        let (mut entitled, mut adopted) = (VlanSet::default(), self.adopted.clone());
+        let candidates = self.entitled.union(&self.elected_before);
+        for verdict in self.in_tables.iter().chain([&self.verdict]) {
+            entitled.add(&candidates.difference(&verdict.closed(&self.layout.shared)));
+            adopted.add(&verdict.adopted_by(host));
+        }
+        (entitled.difference(&adopted), adopted)
+    }
+
+    /// Decides anew, and sends what is due.
+    pub(super) fn review(&mut self, context: &Context<'_>) -> Vec<Outgoing> {
+        self.is_dirty = false;
+        if self.layout.trunks.is_empty() {
+            self.expire_peers(context);
+            (self.entitled, self.adopted) = Default::default();
+            self.verdict =
+                Verdict { adopted: self.adopted_elsewhere(context), ..Verdict::default() };
+            self.is_informed = false;
+            self.transmitter.skip_round(context);
+            return Vec::new();
+        }
+        self.listen(context);
+        self.expire_peers(context);
+        self.entitled = match &context.facts.leased {
+            Some(leased) => leased
+                .get(&self.name)
+                .cloned()
+                .unwrap_or_default()
+                .intersection(&self.layout.own.carried),
+            None => self.layout.own.elected.clone(),
+        };
+        let is_usable = self.is_usable(context);
+        let grace = context.hold_time() * START_GRACE;
+        self.starting_since.take_if(|since| is_usable || context.now >= *since + grace);
+        self.has_resigned = context.is_drained || !is_usable && self.starting_since.is_none();
+        self.decide(context);
+        self.time_conflicts(context);
+        let outgoing = self.transmit(context);
+        self.is_suspended &= !(self.is_informed && self.is_settled());
+        if !self.is_suspended {
+            self.deadline = self.transmitter.valid_until();
+        }
+        outgoing
+    }
+
+    pub(super) fn is_usable(&self, context: &Context<'_>) -> bool {
+        self.layout.is_connected() && !context.facts.unusable.contains(&self.name)
+    }
+
+    fn listen(&mut self, context: &Context<'_>) {
+        let now = context.now;
+        let (has_stalled, is_connected) =
+            (now >= self.transmitter.valid_until(), self.layout.is_connected());
+        if has_stalled || !is_connected {
+            (self.listening_since, self.is_informed) = (now, false);
+            self.is_suspended |= has_stalled;
+            let may_be_replaced = !is_connected || self.layout.fails_over_on_silence;
+            if may_be_replaced && context.basis == Basis::Static && !self.layout.siblings.is_empty()
+            {
+                self.verdict.has_listened = false;
+            }
+            return;
+        }
+        let since = self.listening_since;
+        let have_all_answered = !self.layout.siblings.is_empty()
+            && self
+                .layout
+                .siblings
+                .keys()
+                .all(|host| self.runs_of(host).any(|run| run.has_seen(since)));
+        self.is_informed |= have_all_answered || now >= since + context.hold_time();
+    }
+}

@@ -1,0 +1,360 @@
+//! Claims back to back, with tables that run at once. The simulation adds delays, leases and faults.
+
+use bridge_model::compile::{HostView, InterfaceView, Leases, Link};
+use bridge_model::key::ClusterKey;
+use bridge_model::topology::Topology;
+use bridge_model::types::MacAddr;
+
+use super::*;
+
+const STEP: Duration = Duration::from_millis(10);
+const ALL: usize = 8;
+
+fn name(text: &str) -> Name {
+    text.parse().unwrap()
+}
+
+/// Gateways `gw-N` with VLANs 1 to 8, whose VNIs count from `vni`.
+fn site(gateways: &[u8], vni: usize, keys: &str) -> Topology {
+    let each = |line: &dyn Fn(u8) -> String| gateways.iter().map(|n| line(*n)).collect::<String>();
+    let hosts = each(&|n| {
+        format!(
+            "- {{name: gw-{n}, vtep: 10.0.0.{n}, underlay: [{{interface: u, addresses: 10.0.0.{n}/24}}]}}\n"
+        )
+    });
+    let trunks =
+        each(&|n| format!("- {{name: t{n}, gatewayBridge: gw, host: gw-{n}, interface: p}}\n"));
+    let names = each(&|n| format!("gw-{n},"));
+    let each = |line: &dyn Fn(usize) -> String| (1..=ALL).map(line).collect::<String>();
+    let bridges = each(&|vid| format!("- {{name: b{vid}, vni: {}}}\n", vni + vid));
+    let links = each(&|vid| format!("- {{gatewayBridge: gw, vid: {vid}, bridge: b{vid}}}\n"));
+    let text = format!(
+        "hosts:\n{hosts}trunks:\n{trunks}bridges:\n{bridges}vlanLinks:\n{links}
+gatewayBridges: [{{name: gw, {keys}}}]
+tunnelZones: [{{name: z, kind: vxlan, hosts: [{names}]}}]
+tunnels: [{{name: hv, zone: z, remote: 10.0.0.99, bridges: [b1]}}]"
+    );
+    bridge_model::site::parse("site.yaml", &text).unwrap()
+}
+
+struct Node {
+    claims: Claims,
+    topology: Topology,
+    view: HostView,
+    facts: Facts,
+    key: Option<ClusterKey>,
+    inbox: Vec<(Source, Received)>,
+}
+
+impl Node {
+    fn open(&self) -> VlanSet {
+        let segment = &self.claims.segments[&name("gw")];
+        segment.open_under(&segment.verdict, &self.view.host)
+    }
+
+    fn run_tables(&mut self, now: Duration) {
+        let (verdicts, _) = self.claims.issue_verdicts(self.view.verdicts.as_ref().unwrap());
+        self.view.verdicts = Some(verdicts);
+        self.claims.publish(now, Host { topology: &self.topology, view: &self.view });
+        self.claims.retire_tables();
+    }
+}
+
+#[derive(Default)]
+struct Net {
+    now: Duration,
+    nodes: BTreeMap<u8, Node>,
+    runs: u64,
+    is_underlay_down: bool,
+    allows_overlap: bool,
+    /// What an end host has seen on the trunk.
+    recorded: Vec<(VlanId, Vec<u8>)>,
+}
+
+impl Net {
+    fn pair(keys: &str) -> Self {
+        let mut net = Self::default();
+        for number in [1, 2] {
+            net.start(number, site(&[1, 2], 100, keys), Some(7));
+        }
+        net.run(2);
+        net
+    }
+
+    fn start(&mut self, number: u8, topology: Topology, key: Option<u8>) {
+        let trunk =
+            InterfaceView { name: name("p"), mtu: 1500, mac: MacAddr::ZERO, link: Link::Up };
+        let view = HostView::new(name(&format!("gw-{number}")), vec![trunk]);
+        let view = HostView { verdicts: Some(Verdicts::new()), ..view };
+        self.runs += 1;
+        let claims =
+            Claims::new(self.now, Run(self.runs), Host { topology: &topology, view: &view });
+        let (facts, key) = (Facts::default(), key.map(|octet| ClusterKey::new([octet; 32])));
+        self.nodes.insert(number, Node { claims, topology, view, facts, key, inbox: Vec::new() });
+    }
+
+    fn change(&mut self, number: u8, change: impl FnOnce(&mut Node)) {
+        let node = self.nodes.get_mut(&number).unwrap();
+        change(node);
+        node.run_tables(self.now);
+    }
+
+    fn set(&mut self, number: u8, setting: Setting) {
+        self.nodes.get_mut(&number).unwrap().claims.set(self.now, setting);
+    }
+
+    /// `None`: the host goes by leases and has none.
+    fn lease(&mut self, number: u8, vids: Option<VlanSet>) {
+        self.change(number, |node| {
+            (node.view.leases, node.facts.has_lease) = (Some(Leases::none()), vids.is_some());
+            node.facts.leased = Some([(name("gw"), vids.unwrap_or_default())].into());
+        });
+    }
+
+    fn run(&mut self, seconds: u32) {
+        for _ in 0..seconds * 100 {
+            self.step();
+        }
+    }
+
+    fn step(&mut self) {
+        self.now += STEP;
+        let mut sent = Vec::new();
+        for node in self.nodes.values_mut() {
+            for one in node.claims.turn(self.now, &node.facts, &std::mem::take(&mut node.inbox)) {
+                let (from, payload) = (one.claim.vtep.unwrap(), one.claim.seal(node.key.as_ref()));
+                sent.extend(one.to.into_iter().map(|to| (from, to, payload.clone())));
+            }
+            if node.claims.take_news() {
+                node.run_tables(self.now);
+            }
+        }
+        for (from, to, payload) in sent {
+            match to {
+                Destination::Trunk(_, vid) => {
+                    self.flood(vid, &payload);
+                    self.recorded.push((vid, payload));
+                }
+                Destination::Underlay(IpAddr::V4(to)) if !self.is_underlay_down => {
+                    let Some(node) = self.nodes.get_mut(&to.octets()[3]) else { continue };
+                    let received = Claim::open(&payload, node.key.as_ref()).unwrap();
+                    node.inbox.push((Source::Underlay(from), received));
+                }
+                Destination::Underlay(_) | Destination::Management(_) => {}
+            }
+        }
+        let all = self.nodes.values().fold(VlanSet::default(), |all, node| all.union(&node.open()));
+        assert!(self.allows_overlap || all.len() == self.counts().iter().sum(), "two forwarders");
+    }
+
+    fn flood(&mut self, vid: VlanId, payload: &[u8]) {
+        for (number, node) in &mut self.nodes {
+            if node.view.interfaces[0].link == Link::Up {
+                let received = Claim::open(payload, node.key.as_ref()).unwrap();
+                node.inbox.push((Source::Trunk(name(&format!("t{number}")), vid), received));
+            }
+        }
+    }
+
+    fn counts(&self) -> Vec<usize> {
+        self.nodes.values().map(|node| node.open().len()).collect()
+    }
+
+    fn causes(&self) -> Vec<Cause> {
+        let conflicts = self.nodes.values().flat_map(|node| node.claims.conflicts());
+        conflicts.map(|conflict| conflict.cause).collect()
+    }
+
+    fn stop(&mut self, number: u8) {
+        self.set(number, Setting::Leaving);
+        while !self.nodes[&number].claims.has_left(self.now) {
+            self.step();
+        }
+        self.nodes.remove(&number);
+    }
+}
+
+#[test]
+fn the_longest_claim_reads_back_and_is_authentic_only_with_its_key() {
+    let (_, payload) = Net::pair("").recorded.pop().unwrap();
+    let every = |rest| VlanId::all().filter(|vid| vid.get() % 4 == rest).collect();
+    let claim = Claim {
+        host: name(&"x".repeat(Name::MAX_LEN)),
+        vtep: Some("2001:db8::1".parse().unwrap()),
+        echoes: vec![(Run(u64::MAX), STEP); format::MAX_ECHOES],
+        requested: every(1),
+        entitled: every(2),
+        adopted: every(3),
+        ..Claim::open(&payload, None).unwrap().claim
+    };
+    let [key, other] = [1, 2].map(|octet| ClusterKey::new([octet; 32]));
+    let sealed = claim.seal(Some(&key));
+
+    assert!(sealed.len() <= crate::heartbeat::MAX_LEN);
+    assert_eq!(Claim::open(&sealed, Some(&key)), Some(Received { claim, is_authentic: true }));
+    assert!(!Claim::open(&sealed, Some(&other)).unwrap().is_authentic);
+    assert!((0..sealed.len()).all(|len| Claim::open(&sealed[..len], Some(&key)).is_none()));
+}
+
+#[test]
+fn c2_a_lone_gateway_opens_at_once_and_one_with_a_silent_sibling_after_the_hold_time() {
+    let share = Net::pair("").counts()[0];
+    for (gateways, before, after) in [(&[1][..], ALL, ALL), (&[1, 2], 0, share)] {
+        let mut net = Net::default();
+        net.start(1, site(gateways, 100, ""), None);
+        net.step();
+        assert_eq!(net.counts(), [before]);
+        net.run(2);
+        assert_eq!(net.counts(), [after]);
+    }
+}
+
+#[test]
+fn c3_a_gateway_without_its_state_opens_nothing_beside_a_lease_holder() {
+    for is_underlay_down in [false, true] {
+        let mut net = Net { is_underlay_down, ..Net::pair("") };
+        net.nodes.remove(&2);
+        net.lease(1, Some(VlanSet::all()));
+        net.run(2);
+        net.start(2, site(&[1, 2], 100, ""), None);
+        net.run(5);
+        assert_eq!(net.counts(), [ALL, 0]);
+        let causes =
+            if is_underlay_down { &[Cause::Unverified][..] } else { &[Cause::SplitCluster; 2] };
+        assert_eq!(net.causes(), causes);
+    }
+}
+
+#[test]
+fn c4_vlans_follow_each_trunk_failure_and_drain_and_do_not_move_back() {
+    let mut net = Net::pair("");
+    for (number, expected) in [(1, [0, ALL]), (2, [ALL, 0])] {
+        for link in [Link::Down, Link::Up] {
+            net.change(number, |node| node.view.interfaces[0].link = link);
+            net.run(2);
+            assert_eq!(net.counts(), expected);
+        }
+    }
+    for setting in [true, false].map(Setting::Drained) {
+        net.set(1, setting);
+        net.run(2);
+        assert_eq!((net.counts(), net.causes()), (vec![0, ALL], vec![]));
+    }
+}
+
+#[test]
+fn c4_gateways_without_leases_share_the_vlans_until_one_has_a_lease() {
+    let mut net = Net::pair("");
+    net.lease(1, None);
+    net.lease(2, None);
+    net.run(2);
+    assert_eq!(net.counts(), [0, 0]);
+    net.run(2);
+    assert_eq!(net.counts().iter().sum::<usize>(), ALL);
+    net.lease(2, Some(VlanSet::all()));
+    net.run(1);
+    assert_eq!(net.counts(), [0, ALL]);
+}
+
+#[test]
+fn c5_silence_moves_vlans_only_with_the_key() {
+    let share = Net::pair("").counts()[0];
+    for (keys, expected) in [("", share), ("failoverWithoutWitness: true", ALL)] {
+        let mut net = Net::pair(keys);
+        net.nodes.remove(&2);
+        net.run(5);
+        assert_eq!(net.counts(), [expected]);
+    }
+}
+
+#[test]
+fn c5_a_sibling_that_is_heard_on_the_trunk_alone_is_not_absent() {
+    let mut net = Net::pair("failoverWithoutWitness: true");
+    let before = net.counts();
+    net.is_underlay_down = true;
+    net.run(5);
+    assert_eq!(net.counts(), before);
+}
+
+#[test]
+fn c5_the_survivor_of_an_orderly_stop_needs_no_lease() {
+    let mut net = Net::pair("");
+    net.lease(1, Some(VlanSet::all()));
+    net.lease(2, Some(VlanSet::default()));
+    net.run(1);
+    net.stop(2);
+    net.lease(1, None);
+    for _ in 0..500 {
+        net.step();
+        assert_eq!(net.counts(), [ALL]);
+    }
+}
+
+#[test]
+fn c5_forwarding_alone_is_reversible_and_ends_when_the_cluster_is_back() {
+    let mut net = Net::pair("");
+    net.nodes.remove(&2);
+    net.lease(1, None);
+    for (is_alone, expected) in [(false, 0), (true, ALL), (false, 0), (true, ALL)] {
+        net.set(1, Setting::Alone(is_alone));
+        net.run(5);
+        assert_eq!(net.counts(), [expected]);
+    }
+    net.start(2, site(&[1, 2], 100, ""), Some(7));
+    net.lease(2, Some(VlanSet::all()));
+    net.lease(1, Some(VlanSet::default()));
+    net.run(2);
+    assert_eq!(net.counts(), [0, ALL]);
+    assert!(!net.nodes[&1].claims.is_alone());
+}
+
+#[test]
+fn c6_vlans_move_back_while_a_member_runs_an_older_release() {
+    let mut net = Net::pair("");
+    let before = net.counts();
+    net.set(1, Setting::LegacyMembers(true));
+    net.stop(2);
+    assert_eq!(net.counts(), [ALL]);
+    net.start(2, site(&[1, 2], 100, ""), Some(7));
+    net.run(3);
+    assert_eq!(net.counts(), before);
+}
+
+#[test]
+fn c7_the_later_of_two_sites_yields_only_if_the_overlay_is_the_same() {
+    for (vni, counts, causes) in [(100, [0, ALL], &[Cause::OtherSite; 2][..]), (200, [ALL; 2], &[])]
+    {
+        let mut net = Net { allows_overlap: true, ..Net::default() };
+        net.start(2, site(&[2], 100, ""), Some(2));
+        net.start(1, site(&[1], vni, ""), Some(1));
+        net.run(1);
+        for _ in 0..1000 {
+            net.step();
+            assert_eq!(net.counts(), counts);
+        }
+        assert_eq!(net.causes(), causes);
+        net.nodes.remove(&2);
+        net.run(4);
+        assert_eq!((net.counts(), net.causes()), (vec![ALL], vec![]));
+    }
+}
+
+#[test]
+fn forged_and_replayed_claims_neither_stop_a_forwarder_nor_delay_a_takeover() {
+    let mut net = Net::pair("failoverWithoutWitness: true");
+    let (recorded, share) = (net.recorded.clone(), net.counts()[0]);
+    net.nodes.remove(&2);
+    for (turn, (vid, payload)) in (0..300).zip(recorded.iter().cycle()) {
+        let seen = Claim::open(payload, None).unwrap().claim;
+        for run in [Run(0), seen.run, Run(100 + turn)] {
+            let (entitled, requested) = (VlanSet::all(), VlanSet::default());
+            let (basis, stamp, echoes) = (Basis::Leased, net.now * 2, vec![(Run(1), net.now)]);
+            let forged = Claim { run, stamp, basis, echoes, requested, entitled, ..seen.clone() };
+            net.flood(*vid, &forged.seal(None));
+        }
+        net.flood(*vid, payload);
+        net.step();
+        assert!(net.counts()[0] >= share);
+    }
+    assert_eq!(net.counts(), [ALL]);
+}

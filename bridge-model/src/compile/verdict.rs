@@ -1,0 +1,37 @@
+//! What the claims of gateways change about who forwards (`docs/design/claims.md`).
+
+use std::collections::BTreeMap;
+
+use crate::topology::VlanSet;
+use crate::types::{Name, VlanId};
+
+/// By gateway bridge. One that is missing has the default, so a new trunk listens from its first tables on.
+pub type Verdicts = BTreeMap<Name, Verdict>;
+
+/// The exceptions from the leases, or from the static election, on one segment.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Verdict {
+    /// Until then, VIDs that another host carries too stay closed.
+    pub has_listened: bool,
+    /// VIDs that stay closed because another host claims them.
+    pub withheld: VlanSet,
+    /// By host, the VIDs that it forwards whoever is entitled. The sets are disjoint.
+    pub adopted: BTreeMap<Name, VlanSet>,
+}
+
+impl Verdict {
+    /// The VIDs that no entitlement opens on this host, if other hosts carry those in `shared`.
+    pub fn closed(&self, shared: &VlanSet) -> VlanSet {
+        if self.has_listened { self.withheld.clone() } else { self.withheld.union(shared) }
+    }
+
+    /// The VIDs that a host has adopted.
+    pub fn adopted_by(&self, host: &Name) -> VlanSet {
+        self.adopted.get(host).cloned().unwrap_or_default()
+    }
+
+    /// The host that has adopted a VID.
+    pub fn adopter(&self, vid: VlanId) -> Option<&Name> {
+        self.adopted.iter().find(|(_, vids)| vids.contains(vid)).map(|(host, _)| host)
+    }
+}

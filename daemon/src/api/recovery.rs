@@ -1,0 +1,170 @@
+//! The operator's side of the claims: `sluice cluster forward-alone`, its marker on the disk, and the conditions.
+
+use std::fs::{self, File};
+use std::io;
+use std::path::{Path, PathBuf};
+use std::sync::Arc;
+use std::time::Duration;
+
+use failover::claims::{Claims, Setting};
+use failover::gateway::Event;
+use failover::{Timing, Vids};
+use proto::failure::Failure;
+use proto::v1::{self, ErrorReason};
+use tokio::sync::Mutex;
+use tokio::time::{sleep, timeout};
+
+use crate::drivers::failover::Keeper;
+use crate::state::Shared;
+use crate::state::conditions::{Condition, Reason};
+
+/// How often the conditions are renewed.
+const LOOK: Duration = Duration::from_millis(250);
+/// The longest wait for the disk. Forwarding does not depend on it.
+const DISK: Duration = Duration::from_secs(1);
+
+/// See the module.
+#[derive(Debug)]
+pub struct Recovery {
+    shared: Arc<Shared>,
+    keeper: Arc<Keeper>,
+    /// Exists while this host forwards alone.
+    marker: PathBuf,
+    /// What was last written there. The lock also keeps two requests apart.
+    is_marked: Mutex<bool>,
+}
+
+impl Recovery {
+    /// Resumes what the marker in the folder `state` says, and follows the claims. Call it within the runtime.
+    pub fn start(shared: Arc<Shared>, keeper: Arc<Keeper>, state: &Path) -> Arc<Self> {
+        let marker = state.join("forward-alone");
+        let is_marked = marker.exists();
+        keeper.handle(Event::Set(Setting::Alone(is_marked)));
+        let recovery = Arc::new(Self { shared, keeper, marker, is_marked: Mutex::new(is_marked) });
+        tokio::spawn(Arc::clone(&recovery).follow());
+        recovery
+    }
+
+    pub(super) async fn forward_alone(&self) -> Result<v1::ForwardAloneResponse, Failure> {
+        let mut is_marked = self.is_marked.lock().await;
+        let refuse = |why: &str| {
+            let message = format!("{} need not forward alone: {why}", self.shared.host.name);
+            Failure::new(ErrorReason::FieldInvalid, message)
+        };
+        if !self.ask(Claims::has_siblings) {
+            return Err(refuse(
+                "it shares no VLAN with another gateway. Run this on the surviving gateway",
+            ));
+        }
+        self.keeper.handle(Event::Set(Setting::Alone(true)));
+        let decided = async {
+            while self
+                .ask(|claims| claims.is_alone() && !(claims.is_settled() && claims.forwards_all()))
+            {
+                sleep(Timing::REVIEW).await;
+            }
+        };
+        let is_done = timeout(Timing::DRAIN_ANSWER, decided).await.is_ok();
+        if !self.ask(Claims::is_alone) {
+            return Err(refuse(
+                "another gateway of its cluster answers. See `sluice status` for what is wrong",
+            ));
+        }
+        let mut answer = self.answer();
+        if !is_done {
+            answer.notes.push(
+                "some VLANs are not forwarded here yet: another gateway claims them, or this host is drained or \
+                 lacks its trunk or underlay. See `sluice status`"
+                    .to_owned(),
+            );
+        }
+        *is_marked = true;
+        if let Err(error) = self.store(true).await {
+            answer.notes.push(format!("{error}; run the command again after a restart"));
+        }
+        Ok(answer)
+    }
+
+    pub(super) async fn undo(&self) -> v1::ForwardAloneResponse {
+        let mut is_marked = self.is_marked.lock().await;
+        self.keeper.handle(Event::Set(Setting::Alone(false)));
+        let closed = async {
+            while !self.ask(Claims::is_settled) {
+                sleep(Timing::REVIEW).await;
+            }
+        };
+        let is_done = timeout(Timing::DRAIN_ANSWER, closed).await.is_ok();
+        let mut answer = self.answer();
+        answer.notes.extend(
+            (!is_done).then(|| "a worker has not followed yet: see `sluice status`".to_owned()),
+        );
+        *is_marked = false;
+        if let Err(error) = self.store(false).await {
+            answer.notes.push(format!("{error}; delete that file before a restart"));
+        }
+        answer
+    }
+
+    fn ask<T>(&self, question: impl FnOnce(&Claims) -> T) -> T {
+        self.keeper.ask(|gateway| question(gateway.claims()))
+    }
+
+    fn answer(&self) -> v1::ForwardAloneResponse {
+        self.show_conditions();
+        let vlans = self.ask(Claims::adopted).into_iter().map(|(gateway, vids)| {
+            let (gateway_bridge, vids) = (gateway.to_string(), proto::resource::ranges(&vids));
+            v1::VlansOfGatewayBridge { gateway_bridge, vids }
+        });
+        let host = self.shared.host.name.to_string();
+        v1::ForwardAloneResponse { host, vlans: vlans.collect(), notes: Vec::new() }
+    }
+
+    async fn store(&self, is_alone: bool) -> Result<(), String> {
+        let marker = self.marker.clone();
+        let write = tokio::task::spawn_blocking(move || {
+            if is_alone {
+                File::create(&marker)?;
+            } else if marker.exists() {
+                fs::remove_file(&marker)?;
+            }
+            marker.parent().map_or(Ok(()), |folder| File::open(folder)?.sync_all())
+        });
+        let written: io::Result<()> = async { timeout(DISK, write).await?? }.await;
+        written.map_err(|error| format!("cannot update {}: {error}", self.marker.display()))
+    }
+
+    async fn follow(self: Arc<Self>) {
+        let mut logged = Vids::new();
+        loop {
+            sleep(LOOK).await;
+            self.show_conditions();
+            let adopted = self.ask(Claims::adopted);
+            for (gateway, vlans) in
+                adopted.iter().filter(|(name, vids)| logged.get(*name) != Some(vids))
+            {
+                tracing::info!(%gateway, %vlans, "forwarding in place of a gateway that has resigned or is absent");
+            }
+            logged = adopted;
+            let Ok(mut is_marked) = self.is_marked.try_lock() else { continue };
+            if *is_marked && !self.ask(Claims::is_alone) {
+                tracing::info!("the cluster is back: this host no longer forwards alone");
+                *is_marked = false;
+                if let Err(error) = self.store(false).await {
+                    tracing::error!(error, "after a restart this host would forward alone again");
+                }
+            }
+        }
+    }
+
+    fn show_conditions(&self) {
+        let (conflicts, is_alone) = self.ask(|claims| (claims.conflicts(), claims.is_alone()));
+        let conflicts = conflicts.iter().map(|conflict| {
+            let object = format!("gatewayBridges/{}", conflict.gateway);
+            Condition::new(conflict.reason(), object, conflict.to_string())
+        });
+        let alone = is_alone.then(|| {
+            Condition::new(Reason::ForwardingAlone, "host", "the silent gateways were declared off")
+        });
+        self.shared.observed.lock().claims = conflicts.chain(alone).collect();
+    }
+}

@@ -1,0 +1,145 @@
+//! The claims thread: carries the [claims](failover::claims) of the gateway over trunks, underlay and management.
+//!
+//! It waits for neither a compile nor a disk, because siblings may take its silence for a failure.
+
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::sync::{Arc, OnceLock};
+use std::thread::{JoinHandle, Thread};
+use std::time::Duration;
+
+use bridge_model::key::ClusterKey;
+use cluster::inbox::Inbox;
+use failover::claims::{self, Claim, Destination, Received, Source};
+use failover::gateway::{Action, Event};
+use parking_lot::Mutex;
+
+use super::failover::Keeper;
+use super::protocols::{Outgoing, ProtocolHandle};
+use super::trunk_frames::{self, Opened};
+use crate::state::Shared;
+
+/// The least time between two turns, which bounds the cost of a flood of claims.
+const PAUSE: Duration = Duration::from_millis(2);
+
+/// Where any thread leaves received claims.
+#[derive(Debug, Default)]
+pub struct Mailbox {
+    received: Inbox<(Source, Received)>,
+    key: Mutex<Option<ClusterKey>>,
+    thread: OnceLock<Thread>,
+    is_closed: AtomicBool,
+}
+
+impl Mailbox {
+    /// Sets the cluster's key.
+    pub fn set_key(&self, key: ClusterKey) {
+        *self.key.lock() = Some(key);
+    }
+
+    fn key(&self) -> Option<ClusterKey> {
+        self.key.lock().clone()
+    }
+
+    /// Takes a frame to the address of probes. False if it is no claim.
+    pub fn take_frame(&self, frame: &Opened<'_>) -> bool {
+        let is_claim = Claim::is_in(frame.body);
+        if let Some((trunk, vid)) = frame.arrival.filter(|_| is_claim) {
+            self.take_payload(Source::Trunk(trunk.clone(), vid), frame.body);
+        }
+        is_claim
+    }
+
+    /// Takes a sealed claim.
+    pub fn take_payload(&self, source: Source, payload: &[u8]) {
+        if let Some(received) = Claim::open(payload, self.key().as_ref()) {
+            self.put(source, received);
+        }
+    }
+
+    pub(super) fn put(&self, source: Source, received: Received) {
+        self.received.put((source, received));
+        self.wake();
+    }
+
+    pub(super) fn wake(&self) {
+        if let Some(thread) = self.thread.get() {
+            thread.unpark();
+        }
+    }
+}
+
+/// The thread, which ends when this is dropped.
+#[derive(Debug)]
+pub struct ClaimsThread {
+    keeper: Arc<Keeper>,
+    thread: Option<JoinHandle<()>>,
+}
+
+impl ClaimsThread {
+    /// Starts it.
+    ///
+    /// # Errors
+    /// The system has no thread left.
+    pub fn spawn(
+        shared: Arc<Shared>,
+        keeper: Arc<Keeper>,
+        protocol: &ProtocolHandle,
+    ) -> std::io::Result<Self> {
+        let (own, send_frames) = (Arc::clone(&keeper), protocol.prober());
+        let thread = std::thread::Builder::new().name("sluice-claims".to_owned());
+        let thread = Some(thread.spawn(move || run(&shared, &own, send_frames))?);
+        Ok(Self { keeper, thread })
+    }
+}
+
+impl Drop for ClaimsThread {
+    fn drop(&mut self) {
+        self.keeper.claims.is_closed.store(true, Ordering::Release);
+        if let Some(thread) = self.thread.take() {
+            thread.thread().unpark();
+            // A panic there has been reported.
+            let _ = thread.join();
+        }
+    }
+}
+
+fn run(shared: &Shared, keeper: &Keeper, send_frames: impl Fn(Vec<Outgoing>)) {
+    let mailbox = &keeper.claims;
+    mailbox.thread.get_or_init(std::thread::current);
+    while !mailbox.is_closed.load(Ordering::Acquire) {
+        let mut frames = Vec::new();
+        for action in keeper.handle(Event::Claims(&mailbox.received.take())) {
+            if let Action::SendClaim(outgoing) = action {
+                send(shared, keeper, *outgoing, &mut frames);
+            }
+        }
+        if !frames.is_empty() {
+            send_frames(frames);
+        }
+        std::thread::sleep(PAUSE);
+        match keeper.ask(|gateway| gateway.claims().due()) {
+            Some(due) => std::thread::park_timeout(due.saturating_sub(keeper.now())),
+            None => std::thread::park(),
+        }
+    }
+}
+
+/// Sends the datagrams of a claim, and adds its frames for trunks to `frames`.
+fn send(shared: &Shared, keeper: &Keeper, outgoing: claims::Outgoing, frames: &mut Vec<Outgoing>) {
+    let payload = outgoing.claim.seal(keeper.claims.key().as_ref());
+    for destination in outgoing.to {
+        match destination {
+            Destination::Underlay(to) => keeper.send_underlay(to, payload.clone()),
+            Destination::Management(host) => keeper.send_claim(&host, payload.clone()),
+            Destination::Trunk(trunk, vid) => {
+                let envelope = shared.observed.lock().cluster.probe_envelope;
+                frames.extend(trunk_frames::build(
+                    &shared.site(),
+                    (&trunk, vid),
+                    envelope,
+                    &payload,
+                ));
+            }
+        }
+    }
+}

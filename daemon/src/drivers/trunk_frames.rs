@@ -1,0 +1,71 @@
+//! The frames that gateways send each other through a VLAN of their trunks: claims and trunk probes.
+
+use bridge_model::compile::probe_source;
+use bridge_model::topology::{Binding, TrunkPort};
+use bridge_model::types::{InterfaceId, Name, VlanId, VlanTag};
+use fwd::PuntFrame;
+use fwd::counters::{Owner, PortSlot};
+use wire::ethernet::Header;
+use wire::probe::Envelope;
+
+use crate::drivers::protocols::Outgoing;
+use crate::state::SiteView;
+
+/// A received frame without its envelope.
+#[derive(Debug)]
+pub struct Opened<'a> {
+    /// What was inside.
+    pub body: &'a [u8],
+    /// The trunk and the VLAN, unless it came by another kind of port.
+    pub arrival: Option<(&'a Name, VlanId)>,
+}
+
+/// Opens a frame to the address of probes.
+pub fn open<'a>(site: &'a SiteView, frame: &'a PuntFrame) -> Option<Opened<'a>> {
+    let header = Header::parse(&frame.bytes).ok()?;
+    let trunk = site.view.interface(frame.interface).and_then(|interface| {
+        let (host, interface) = (site.view.host.clone(), interface.name.clone());
+        site.topology.trunk_on(&Binding { host, interface })
+    });
+    let arrival = trunk.and_then(|trunk| Some((&trunk.name, vlan_of(trunk, &header)?)));
+    Some(Opened { body: wire::probe::body(&frame.bytes, &header)?, arrival })
+}
+
+/// The frame that carries `body` into a VLAN of a trunk.
+pub fn build(
+    site: &SiteView,
+    (name, vid): (&Name, VlanId),
+    envelope: Envelope,
+    body: &[u8],
+) -> Option<Outgoing> {
+    let trunk = site.topology.trunks.get(name)?;
+    let interface = links_here(site, trunk).next()?;
+    let source = probe_source(site.view.interface(interface)?.mac);
+    let tag = VlanTag { tpid: trunk.tpid, tci: vid.get() };
+    let tag = (trunk.untagged_vid() != Some(vid)).then_some(tag);
+    let frame = envelope.frame(source, tag.as_slice(), body);
+    Some(Outgoing { interface, slot: slot_of(site, name).unwrap_or_default(), frame })
+}
+
+/// The VLAN that a trunk takes a frame with this header into.
+pub fn vlan_of(trunk: &TrunkPort, header: &Header) -> Option<VlanId> {
+    match header.outer.filter(|tag| tag.vid_raw() != 0) {
+        Some(tag) => VlanId::new(tag.vid_raw()).ok().filter(|_| tag.tpid == trunk.tpid),
+        None => trunk.native,
+    }
+}
+
+/// Where the frames of a trunk are counted.
+pub fn slot_of(site: &SiteView, trunk: &Name) -> Option<PortSlot> {
+    site.slots.find(&Owner::Port(trunk.clone()))
+}
+
+/// The interfaces of a trunk on this host.
+pub fn links_here<'a>(
+    site: &'a SiteView,
+    trunk: &'a TrunkPort,
+) -> impl Iterator<Item = InterfaceId> {
+    let links = site.topology.links_of_trunk(trunk).iter();
+    let here = links.filter(|link| link.host == site.view.host);
+    here.filter_map(|link| site.view.interface_id(&link.interface))
+}
