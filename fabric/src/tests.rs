@@ -188,6 +188,17 @@ fn a_vni_is_used_once_a_bridge_has_it_and_not_while_it_is_disputed() {
 }
 
 #[test]
+fn a_renumbered_bridge_loses_its_peers_before_the_controller_hears_of_it() {
+    let learned = Host::new([peer(8)]).fabric.learned();
+    let bridges_with_peers = |text: &str| {
+        let site = site::parse("site.yaml", text).unwrap();
+        learned.over(&site).tunnels.values().map(|tunnel| tunnel.bridges.len()).sum::<usize>()
+    };
+    assert_eq!(bridges_with_peers(SITE), 1);
+    assert_eq!(bridges_with_peers(&SITE.replace("vni: 1", "vni: 2")), 0);
+}
+
+#[test]
 fn an_evpn_bridge_that_only_sluice_hosts_have_is_reported_while_bgp_is_up() {
     let alone = || Host::of(&SITE.replace("api", "evpn"), [peer(2)]);
     let mut host = alone();

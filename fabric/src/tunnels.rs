@@ -87,6 +87,7 @@ impl Fabric {
         for (vni, vtep) in self.peers(..).filter(|(_, vtep)| !site.host_vteps.contains(vtep)) {
             if let Some(bridge) = derived.bridges.get(&vni) {
                 carried.entry(vtep).or_default().push(bridge.clone());
+                learned.peer_vnis.insert(bridge.clone(), vni);
             }
         }
         for Tunnel { name, remote, bridges, .. } in topology.tunnels.values() {

@@ -25,6 +25,8 @@ pub struct Learned {
     pub tunnels: BTreeMap<Name, Tunnel>,
     /// The VNIs of bridges that have none in the site.
     pub vnis: BTreeMap<Name, Vni>,
+    /// For each bridge of `tunnels`, the VNI for which the controller named its peers.
+    pub peer_vnis: BTreeMap<Name, Vni>,
     /// The routes that cover a peer.
     pub routes: BTreeMap<IpNet, Vec<NextHop>>,
 }
@@ -45,10 +47,17 @@ impl Learned {
             let of_hosts = site.hosts.values().flat_map(|host| host.vtep.addresses());
             let taken: BTreeSet<IpAddr> =
                 of_hosts.chain(site.tunnels.values().map(|tunnel| tunnel.remote)).collect();
+            // To the old peers of a renumbered bridge, its new VNI may be another tenant's.
+            let renumbered = self.peer_vnis.iter().filter(|(name, vni)| {
+                merged.bridges.get(*name).is_some_and(|bridge| bridge.vni != Some(**vni))
+            });
+            let renumbered: BTreeSet<&Name> = renumbered.map(|(name, _)| name).collect();
             for (name, tunnel) in &self.tunnels {
                 let is_named = site.hosts.contains_key(name) || site.tunnels.contains_key(name);
                 if !is_named && !taken.contains(&tunnel.remote) {
-                    merged.to_mut().tunnels.insert(name.clone(), tunnel.clone());
+                    let mut tunnel = tunnel.clone();
+                    tunnel.bridges.retain(|bridge| !renumbered.contains(bridge));
+                    merged.to_mut().tunnels.insert(name.clone(), tunnel);
                 }
             }
         }
