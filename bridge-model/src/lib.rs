@@ -16,6 +16,7 @@ pub mod lacp;
 pub mod nearest;
 pub mod preflight;
 pub mod replicated;
+pub mod reuse;
 pub mod site;
 pub mod suppression;
 pub mod switchover;

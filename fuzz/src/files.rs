@@ -3,6 +3,7 @@
 use std::fmt::Display;
 use std::path::Path;
 
+use bridge_model::reuse::Marker;
 use bridge_model::site;
 use bridge_model::text::{self, needs_escape};
 use bridge_model::topology::{Filter, Kind, Selector, Topology};
@@ -32,6 +33,9 @@ pub fn site(input: &[u8]) -> Outcome {
             Ok(selector) => assert_eq!(selector.to_string().parse(), Ok(selector)),
             Err(error) => assert_printable(&error),
         }
+    }
+    if let Some(marker) = Marker::parse(&text) {
+        assert_eq!(Marker::parse(&marker.to_string()), Some(marker));
     }
     match site::parse("fuzz.yaml", &text) {
         Ok(topology) => {

@@ -175,6 +175,9 @@ fn tunnels(payload: &[u8]) {
 }
 
 fn control(payload: &[u8]) {
+    if let Some(trailer) = bfd::Trailer::parse(payload) {
+        assert!(payload[bfd::PACKET_LEN..].starts_with(&trailer.build().collect::<Vec<_>>()));
+    }
     if let Some(packet) = bfd::Control::parse(payload) {
         assert_eq!(bfd::Control::parse(&packet.build()), Some(packet));
     }

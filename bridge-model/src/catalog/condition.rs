@@ -167,6 +167,11 @@ conditions! {
         meaning: "Loop detection found that frames sent on one port or VLAN come back on another, and has blocked one of the two.",
         effect: "The VLAN on this trunk, or this access port, carries no traffic. The other end of the loop and all other VLANs keep forwarding.",
         remedy: "Remove the second path between the two ports that the message names: a cable, a bridge, or a VLAN on a switch port. The block expires by itself; `admin: down` and then `up` on the port clears it at once.";
+    ReuseWaiting = "REUSE_WAITING", Error,
+        meaning: "A VNI or VLAN has moved to another bridge, and the named host is not known to have applied that change.",
+        effect: "This host exchanges no frames with it in the bridge that took the VNI or lost the VLAN. If it forwards that VLAN, the VLAN does not reach its new bridge.",
+        remedy: "Run `sluice status` on the named host, and restore its connection to the cluster or fix the revision that it refuses. Otherwise stop its daemon.",
+        details: "Raised after three seconds, and only while the tunnel to that host is not down. It clears when the host runs the revision in the message.";
     GuardShut = "GUARD_SHUT", Error,
         meaning: "BPDU guard (`bpduGuard`) or root guard (`rootGuard`) has blocked a port, or a VLAN on it, because of a spanning tree frame.",
         effect: "The port, or the VLAN on this trunk, carries no traffic.",

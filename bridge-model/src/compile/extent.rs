@@ -55,9 +55,12 @@ impl Extent {
             let chosen = was.keys().chain(is.keys());
             extent.bridges.extend(chosen.filter(|name| was.get(*name) != is.get(*name)).cloned());
         }
+        let is_gateway = |peer: &Name| rights.involves(peer) || new.peers.siblings.contains(peer);
+        let (was, is) = (&old.view.quarantine, &new.view.quarantine);
+        extent.bridges.extend(is.changes_since(was, new.site, is_gateway));
         let up_or_down = old.view.peers_down.symmetric_difference(&new.view.peers_down);
         for peer in up_or_down.chain(new.peers.changed(old.peers)) {
-            if rights.involves(peer) || new.peers.siblings.contains(peer) {
+            if is_gateway(peer) {
                 return None;
             }
             extent.add_access_ports_of(new.site, peer);
@@ -208,6 +211,7 @@ pub(super) fn has_same_structure(old: Inputs<'_>, site: &Topology, view: &HostVi
         withdrawn_trunks,
         verdicts: _,
         peers_down: _,
+        quarantine: _,
         path_mtus: _,
         shut: _,
         fabric: _,

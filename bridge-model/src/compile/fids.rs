@@ -287,8 +287,7 @@ fn peers_of<'l>(
         hosts.clear();
     }
     let names = hosts.into_iter().chain(local.index.tunnels_of_bridge(&bridge.name));
-    let up = names.filter(|name| !local.view.peers_down.contains(*name));
-    let ids = up.filter_map(|name| local.underlay.peer_id(name));
+    let ids = names.filter_map(|name| local.usable_peer(name, &bridge.name));
     ids.map(|id| (id, &local.underlay.peers.list[id.index()]))
 }
 

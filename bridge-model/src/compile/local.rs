@@ -245,8 +245,15 @@ impl<'a> Local<'a> {
     /// asked to.
     pub(super) fn hosts_of_segment(&self, key: &'a LinkKey) -> impl Iterator<Item = PeerId> {
         let hosts = self.rights.hosts_of_segment(key);
-        let up = hosts.filter(|host| !self.view.peers_down.contains(*host));
-        up.filter_map(|host| self.underlay.peer_id(host))
+        let bridge = &self.topology.vlan_links[key].bridge;
+        hosts.filter_map(|host| self.usable_peer(host, bridge))
+    }
+
+    /// The peer of this name, unless it is down or quarantined from `bridge`.
+    pub(super) fn usable_peer(&self, name: &Name, bridge: &Name) -> Option<PeerId> {
+        let HostView { peers_down, quarantine, .. } = self.view;
+        let is_usable = !peers_down.contains(name) && !quarantine.excludes(name, bridge);
+        self.underlay.peer_id(name).filter(|_| is_usable)
     }
 
     /// Whether a trunk here forwards the VLAN of a link.

@@ -398,14 +398,22 @@ pub(super) fn update(local: &Local<'_>, numbering: &Numbering, table: &mut Under
 
 /// Who speaks for the segment of a VLAN link: of others than the host that forwards it, those that share it and,
 /// for a moment, the one before it.
-fn speakers(local: &Local<'_>, key: &LinkKey) -> Speakers {
+fn speakers(local: &Local<'_>, key: &LinkKey, bridge: &Name) -> Speakers {
+    // A speaker's marked frames are accepted even if it is no member of the bridge.
+    let quarantine = &local.view.quarantine;
+    let peer =
+        |host: &Name| local.underlay.peer_id(host).filter(|_| !quarantine.excludes(host, bridge));
     if local.forwards(key) {
-        return Speakers::All;
+        if !quarantine.excludes_a_gateway(bridge) {
+            return Speakers::All;
+        }
+        let candidates = local.rights.candidates(&key.gateway_bridge, key.vid);
+        return Speakers::Only(candidates.filter_map(peer).collect());
     }
     let way = local.hosts_of_segment(key).next();
     let sharing = local.rights.sharing(&key.gateway_bridge, key.vid);
     let former = local.rights.former(&key.gateway_bridge, key.vid);
-    let sharing = sharing.chain(former).filter_map(|host| local.underlay.peer_id(host));
+    let sharing = sharing.chain(former).filter_map(peer);
     Speakers::Only(way.into_iter().chain(sharing).collect())
 }
 
@@ -426,7 +434,7 @@ pub(super) fn vni(
     let segments = local.index.links_of_bridge(&bridge.name).filter_map(|key| {
         let segment = Some(local.segment_id(key)).filter(|id| *id != SegmentId::NONE)?;
         let member = numbering.member_of(&domain, &Place::segment(key))?;
-        Some((segment, SegmentTable { member, speakers: speakers(local, key) }))
+        Some((segment, SegmentTable { member, speakers: speakers(local, key, &bridge.name) }))
     });
     let table = VniTable {
         fid,

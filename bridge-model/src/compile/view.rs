@@ -7,6 +7,7 @@ use super::{Learned, Verdicts};
 use crate::assignment::{Assignment, Assignments};
 use crate::catalog::reason::DropReason;
 use crate::replicated::NodeId;
+use crate::reuse::Quarantine;
 use crate::topology::VlanSet;
 use crate::types::{InterfaceId, MacAddr, Name, VlanId};
 
@@ -94,6 +95,8 @@ pub struct HostView {
     /// Hosts and tunnels (by the names of those objects) that are known to be out of reach: nothing is
     /// sent to them, and what was learned behind them is void.
     pub peers_down: BTreeSet<Name>,
+    /// Hosts that are left out of some bridges, because a VNI or VID may have its old meaning there.
+    pub quarantine: Quarantine,
     /// The largest IP packet that was found to reach a peer, in octets, where that is less than what
     /// the links take.
     pub path_mtus: BTreeMap<Name, u16>,
@@ -151,6 +154,7 @@ impl HostView {
             interfaces,
             system_id: Self::DEFAULT_SYSTEM_ID,
             peers_down: BTreeSet::new(),
+            quarantine: Quarantine::default(),
             path_mtus: BTreeMap::new(),
             leases: None,
             passed_over: BTreeSet::new(),

@@ -9,6 +9,31 @@ pub const PORT_MULTIHOP: u16 = 4784;
 /// Bytes of a control packet without authentication.
 pub const PACKET_LEN: usize = 24;
 
+/// Follows a control packet between members of a cluster, and names the site that the sender runs. Other receivers
+/// ignore it, because it lies beyond the packet's length field (RFC 5880 section 6.8.6).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Trailer {
+    /// The cluster that numbers the revisions.
+    pub cluster: [u8; 16],
+    /// The revision that all workers of the sender run.
+    pub revision: u64,
+}
+
+impl Trailer {
+    const MAGIC: [u8; 4] = *b"SLrv";
+
+    /// Reads the trailer from a UDP payload that begins with a control packet.
+    pub fn parse(payload: &[u8]) -> Option<Self> {
+        let bytes = payload.get(PACKET_LEN..)?.strip_prefix(&Self::MAGIC)?;
+        Some(Self { cluster: array(bytes, 0)?, revision: u64::from_be_bytes(array(bytes, 16)?) })
+    }
+
+    /// The bytes to append to a control packet.
+    pub fn build(self) -> impl Iterator<Item = u8> {
+        Self::MAGIC.into_iter().chain(self.cluster).chain(self.revision.to_be_bytes())
+    }
+}
+
 /// The state of a session (RFC 5880 section 6.2).
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord, Hash)]
 pub enum State {

@@ -29,7 +29,7 @@ use wire::probe::Envelope;
 
 use crate::api::change_notes::check_offline_edit;
 use crate::api::local_host::{Local, read_site};
-use crate::control::ControlHandle;
+use crate::control::{ControlHandle, ReportedRevision};
 use crate::drivers::failover::Keeper;
 use crate::state::{ClusterView, Shared};
 
@@ -221,8 +221,7 @@ impl Agent {
             }
         }
         let text = self.local.text_of(&state.topology);
-        let version = (state.cluster, state.revision);
-        let done = self.control.install(version, Arc::clone(&state.topology), text).await;
+        let done = self.control.install(Arc::clone(state), text).await;
         self.retry_in = match done {
             Ok(()) => None,
             // More requests than the control thread can take: its turn comes.
@@ -329,6 +328,18 @@ impl Agent {
         has_part && self.cluster.leases().is_some_and(|leases| leases.overview().lease.is_none())
     }
 
+    /// Hands the control thread the revisions that the other members run.
+    fn share_revisions(&self, state: &Replicated, reports: &BTreeMap<Name, Heard>) {
+        let now = self.shared.now();
+        let recent = reports.iter().filter(|(_, heard)| heard.age < SILENCE);
+        let revisions = recent.map(|(host, heard)| ReportedRevision {
+            host: host.clone(),
+            runs: (state.cluster, heard.report.programmed),
+            heard: now.saturating_sub(heard.age),
+        });
+        self.control.revisions(revisions.collect());
+    }
+
     /// Hands the control thread the key of probes.
     fn share_key(&mut self) {
         if let Some(HeartbeatKey { cluster, id, key }) = self.cluster.pulse_key(self.keyed)
@@ -381,6 +392,7 @@ impl Agent {
         let reports = self.cluster.reports();
         let has_legacy = reports.values().any(|heard| heard.report.log_version < LogVersion::V3);
         self.leases.handle(Event::Set(Setting::LegacyMembers(has_legacy)));
+        self.share_revisions(&state, &reports);
         let others = state.members.iter().filter(|member| member.name != self.shared.host.name);
         let now = self.shared.now();
         let since = |name: &Name| self.members.get(name).copied().unwrap_or(now);

@@ -91,7 +91,10 @@ pub(super) fn of_report(report: &Report, site: &SiteView, view: &HostView) -> Op
             event.related.push(format!("interfaces/{member}"));
             event
         }
-        Report::PeerUp { .. } | Report::PathMtu { .. } | Report::Conflict(_) => return None,
+        Report::PeerUp { .. }
+        | Report::PathMtu { .. }
+        | Report::PeerRevision { .. }
+        | Report::Conflict(_) => return None,
     })
 }
 

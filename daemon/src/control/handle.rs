@@ -5,15 +5,15 @@ use std::thread::Thread;
 
 use bridge_model::compile::Scope;
 use bridge_model::key::ClusterKey;
-use bridge_model::replicated::ClusterId;
+use bridge_model::replicated::{ClusterId, Replicated};
 use bridge_model::topology::Topology;
-use bridge_model::types::{Name, Revision};
+use bridge_model::types::Name;
 use pmd_config::node;
 use proto::failure::Failure;
 use protocols::lacp::Hold;
 use tokio::sync::oneshot;
 
-use super::errors;
+use super::{ReportedRevision, errors};
 
 /// Requests that wait for the thread. More than a few mean that the senders do not wait for answers.
 pub(super) const QUEUE: usize = 64;
@@ -34,6 +34,8 @@ pub(super) enum Command {
     },
     /// Run a revision of the site.
     Install(Install),
+    /// The revisions that other members have reported.
+    Revisions(Vec<ReportedRevision>),
     /// The site file could not be loaded.
     FileRefused(String),
     /// A document that says what runs was loaded, which makes no revision.
@@ -60,10 +62,8 @@ pub(super) enum Command {
 /// A revision of the site that the cluster has agreed on.
 #[derive(Debug)]
 pub(super) struct Install {
-    /// The cluster, and the revision: a number that means nothing in another cluster.
-    pub(super) version: (ClusterId, Revision),
-    /// The site.
-    pub(super) site: Arc<Topology>,
+    /// The site, with its revision and history.
+    pub(super) state: Arc<Replicated>,
     /// How its author wrote it, if they wrote the whole of it: becomes the site file.
     pub(super) text: Option<String>,
     /// Told when it is published, or why it cannot be.
@@ -124,11 +124,16 @@ impl ControlHandle {
     /// This host cannot run it.
     pub async fn install(
         &self,
-        version: (ClusterId, Revision),
-        site: Arc<Topology>,
+        state: Arc<Replicated>,
         text: Option<String>,
     ) -> Result<(), Failure> {
-        self.ask(|reply| Command::Install(Install { version, site, text, reply })).await
+        self.ask(|reply| Command::Install(Install { state, text, reply })).await
+    }
+
+    /// Passes on the revisions that other members have reported.
+    pub fn revisions(&self, reports: Vec<ReportedRevision>) {
+        // If the queue is full, the next call repeats them.
+        let _ = self.send(Command::Revisions(reports));
     }
 
     /// The site file could not be loaded.

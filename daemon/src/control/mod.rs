@@ -20,6 +20,7 @@ mod peers;
 mod protection;
 mod publisher;
 mod punts;
+mod reuse;
 mod shared_lags;
 mod site_file;
 mod trunk_probes;
@@ -50,6 +51,8 @@ use self::lldp::Lldp;
 pub use self::protection::PortProtection;
 use self::publisher::Publisher;
 use self::punts::Punts;
+pub use self::reuse::ReportedRevision;
+use self::reuse::Reuse;
 use self::shared_lags::SharedLags;
 use self::site_file::SiteFile;
 use self::trunk_probes::TrunkProbes;
@@ -121,6 +124,7 @@ struct Control {
     protection: PortProtection,
     trunk_probes: TrunkProbes,
     punts: Punts,
+    reuse: Reuse,
     hotplug: Hotplug,
     links: LinkPoller,
     lldp: Lldp,
@@ -147,6 +151,7 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
         view: parts.view,
         compiler: Compiler::new(shared(), parts.numbering, parts.slots, parts.ticks_per_second),
         publisher,
+        reuse: Reuse::new(parts.store.reuse_marker().into()),
         site_file: SiteFile::new(shared(), parts.store, parts.fingerprint),
         protection: parts.protection,
         trunk_probes: TrunkProbes::new(shared(), parts.run, parts.secret),
@@ -205,19 +210,20 @@ impl Control {
             Command::Check { site, whole, reply } => {
                 let _ = reply.send(self.check(&site, whole));
             }
-            Command::Install(Install { version, site, text, reply }) => {
+            Command::Install(Install { state, text, reply }) => {
                 let first = self.first_leases();
                 let is_new = first.is_some() && first != self.view.leases;
                 if is_new {
                     self.view.leases = first;
                 }
-                let installed = self.install(version, &site, text.as_deref());
+                let installed = self.install_state(&state, text.as_deref());
                 if is_new {
                     // The site itself may have been there before, and was not compiled again.
                     self.republish(&[]);
                 }
                 let _ = reply.send(installed);
             }
+            Command::Revisions(reports) => self.take_revisions(reports),
             Command::FileRefused(why) => self.site_file.note_refused(why),
             Command::SameSite(site, text) => {
                 // Until the first revision, what runs is the file itself, which nobody has agreed on.
@@ -277,6 +283,7 @@ impl Control {
         self.follow_fabric();
         self.follow_learner();
         self.follow_workers(now);
+        self.follow_reuse(now);
         self.follow_announcements();
         self.copy_if_due();
         self.follow_interfaces(now);
@@ -324,8 +331,10 @@ impl Control {
             if let Some(event) = events::of_report(&report, &site, &self.view) {
                 self.shared.events.record(event);
             }
+            self.reuse.hear(self.shared.now(), &report, &self.shared);
             changed |= peers::apply(report, &site, &mut self.view, &self.failover.keeper);
         }
+        changed |= self.update_quarantine();
         if changed {
             self.republish(&lost);
         }

@@ -32,7 +32,10 @@ pub(super) fn apply(report: Report, site: &SiteView, view: &mut HostView, leases
             false
         }
         // The peer was removed from the site meanwhile; the members of a LAG need no compile.
-        Report::PeerDown { .. } | Report::PathMtu { .. } | Report::LagMember { .. } => false,
+        Report::PeerDown { .. }
+        | Report::PathMtu { .. }
+        | Report::PeerRevision { .. }
+        | Report::LagMember { .. } => false,
         Report::Conflict(conflict) => {
             let (link, address, mac) = (conflict.link, conflict.address, conflict.mac);
             tracing::error!(%link, %address, %mac, "another device uses an address of this host");
@@ -79,6 +82,7 @@ pub(super) fn lost(reports: &[Report]) -> Vec<Scope> {
         Report::PeerDown { name, .. } => Some(name),
         Report::PeerUp { .. }
         | Report::PathMtu { .. }
+        | Report::PeerRevision { .. }
         | Report::Conflict(_)
         | Report::Lag { .. }
         | Report::LagMember { .. }

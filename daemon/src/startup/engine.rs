@@ -18,6 +18,7 @@ use ::protocols::suppression::Domains;
 use bridge_model::compile::{
     Compiled, HostView, InterfaceView, Leases, Link, Numbering, Verdicts, compile,
 };
+use bridge_model::reuse::{PeerRevisions, Quarantine};
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, InterfaceId, Name};
 use failover::claims::Run;
@@ -309,6 +310,7 @@ fn assemble(
     let links = Links::new(MAX_INTERFACES);
     let mut monitor = LinkMonitor::new(links.clone());
     let mut view = view((&facts.name, &store), &interfaces.table, &mut monitor);
+    view.quarantine = Quarantine::new(&store.reuse_marker().into(), &PeerRevisions::default());
     view.system_id = system_id::of_host(&node.state, &facts.name, &own_macs(&interfaces.table));
 
     let layout = CounterLayout::default();

@@ -116,6 +116,8 @@ pub struct Observed {
     pub metrics_unserved: Option<String>,
     /// The ports and VLANs that this host has blocked, and the MACs that it has pinned.
     pub blocked: Vec<Condition>,
+    /// The hosts that a reused VNI or VID waits for.
+    pub reuse: Vec<Condition>,
     /// What trunk probes have found.
     pub trunk_probes: Vec<Condition>,
     /// What the claims of gateways have shown.

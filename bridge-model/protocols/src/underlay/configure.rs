@@ -96,7 +96,8 @@ impl Machine {
     pub(super) fn leaving_tick(&mut self, now: Duration, remote: IpAddr) -> Option<Duration> {
         let leaving = self.leaving.get_mut(&remote)?;
         let (control, _) = leaving.watch.tick(now, &mut self.random);
-        let packet = control.and_then(|control| leaving.watch.packet(leaving.addresses, &control));
+        let packet =
+            control.and_then(|control| leaving.watch.packet(leaving.addresses, &control, None));
         let (key, mac) = (leaving.link, leaving.mac);
         let due = leaving.watch.due().filter(|due| *due <= leaving.until);
         if let (Some(packet), Some(link)) = (packet, self.number(key)) {

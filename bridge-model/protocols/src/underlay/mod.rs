@@ -21,7 +21,7 @@ use std::time::Duration;
 
 use bridge_model::topology::IpFamily;
 use bridge_model::types::{MacAddr, Name, UnderlayId};
-use wire::bfd::{Control, Diagnostic};
+use wire::bfd::{Control, Diagnostic, Trailer};
 
 mod announce;
 mod bfd;
@@ -97,6 +97,13 @@ pub enum Action {
         name: Name,
         /// Why.
         diagnostic: Diagnostic,
+    },
+    /// The trailer of a host's BFD packets has changed. [`Action::PeerDown`] resets it to `None`.
+    Trailer {
+        /// The host.
+        name: Name,
+        /// The new trailer.
+        trailer: Option<Trailer>,
     },
     /// The largest IP packet that reaches a host has changed. Not said of external VTEPs, many of
     /// which limit the pings that they take: [`Machine::peers`] shows what was found there.
@@ -185,6 +192,11 @@ impl Machine {
         }
     }
 
+    /// Sets the trailer of the BFD packets to hosts.
+    pub fn set_trailer(&mut self, trailer: Option<Trailer>) {
+        self.net.trailer = trailer;
+    }
+
     /// Does what is due. [`Self::due`] is later than `now` afterwards.
     pub fn tick(&mut self, now: Duration) {
         while let Some(timer) = self.schedule.pop(now) {
@@ -267,6 +279,9 @@ impl Machine {
             Some(Verdict::Up) => self.net.actions.push_back(Action::PeerUp { name }),
             Some(Verdict::Down(diagnostic)) => {
                 self.net.actions.push_back(Action::PeerDown { name, diagnostic });
+                if let Some(watch) = &mut peer.watch {
+                    watch.trailer = None;
+                }
                 // The path may be at fault, so its next hops are probed.
                 for path in &peer.paths {
                     let key = (path.table.link, path.table.next_hop);

@@ -8,6 +8,7 @@ use ipnet::IpNet;
 
 use bridge_model::compile::{PathTable, UnderlayLinkTable};
 use bridge_model::types::{InterfaceId, MacAddr, UnderlayId, VlanId};
+use wire::bfd::Trailer;
 use wire::ethernet::{self, MIN_FRAME_LEN};
 use wire::ip::{ETHER_TYPE_IPV4, ETHER_TYPE_IPV6};
 
@@ -92,6 +93,8 @@ pub(super) struct Net {
     /// Those of them that lead to a peer with another address.
     pub(super) routers: BTreeSet<(UnderlayId, IpAddr)>,
     pub(super) actions: VecDeque<Action>,
+    /// Appended to BFD packets for hosts.
+    pub(super) trailer: Option<Trailer>,
 }
 
 impl Net {

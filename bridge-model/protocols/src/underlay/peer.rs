@@ -117,7 +117,7 @@ impl Peer {
         let path = self.paths.iter().find(|path| net.is_resolved(&path.table));
         let has_left = path.is_some_and(|path| {
             watch
-                .packet((self.local, self.remote), control)
+                .packet((self.local, self.remote), control, net.trailer.filter(|_| self.is_host))
                 .is_some_and(|packet| net.send_packet(&path.table, &packet))
         });
         watch.sent(now, has_left);

@@ -6,7 +6,7 @@ use std::time::Duration;
 
 use bridge_model::topology::IpFamily;
 use bridge_model::types::{IndividualMac, MacAddr, UnderlayId};
-use wire::bfd::{Control, PORT_MULTIHOP, PORT_SINGLE_HOP};
+use wire::bfd::{Control, PORT_MULTIHOP, PORT_SINGLE_HOP, Trailer};
 use wire::ethernet::{HEADER_LEN, Header};
 use wire::icmp::Message;
 use wire::ip::{
@@ -237,6 +237,11 @@ impl Machine {
         let is_ours = control.your_discriminator == 0 || control.your_discriminator == ours;
         if !is_ours || !watch.admits(port, packet.hop_limit) {
             return;
+        }
+        // Before the verdict, so that the revision is known when the tunnel comes up.
+        let trailer = Trailer::parse(datagram.payload).filter(|_| peer.is_host);
+        if std::mem::replace(&mut watch.trailer, trailer) != trailer {
+            self.net.actions.push_back(Action::Trailer { name: peer.name.clone(), trailer });
         }
         let (send, verdict) = watch.received(now, &control, &mut self.random);
         self.follow(now, index, send.as_ref(), verdict);

@@ -9,7 +9,7 @@ use std::net::IpAddr;
 use std::time::Duration;
 
 use bridge_model::topology::BfdTimers;
-use wire::bfd::{Control, Diagnostic, PORT_MULTIHOP, PORT_SINGLE_HOP, State};
+use wire::bfd::{Control, Diagnostic, PORT_MULTIHOP, PORT_SINGLE_HOP, State, Trailer};
 use wire::ip::{Datagram, Header, PROTOCOL_UDP};
 
 use super::bfd::{Reaction, SLOW, Session};
@@ -37,6 +37,8 @@ pub(super) struct Watch {
     /// Our UDP port, the same for every packet of the session and no other's (RFC 5881 section 4).
     source_port: u16,
     pub(super) hops: Hops,
+    /// The trailer that the caller was last told of.
+    pub(super) trailer: Option<Trailer>,
     peer_is_up: bool,
     /// When a session that never came up counts as failed.
     deadline: Option<Duration>,
@@ -59,6 +61,7 @@ impl Watch {
             session: Session::new(now, timers, discriminator, random),
             source_port,
             hops,
+            trailer: None,
             peer_is_up: true,
             deadline: None,
             has_sent: false,
@@ -184,13 +187,16 @@ impl Watch {
         &self,
         (local, remote): (IpAddr, IpAddr),
         control: &Control,
+        trailer: Option<Trailer>,
     ) -> Option<Vec<u8>> {
         let port = match self.hops {
             Hops::Single => PORT_SINGLE_HOP,
             Hops::Multi => PORT_MULTIHOP,
         };
         let ports = (self.source_port, port);
-        let datagram = Datagram::build((local, remote), ports, &control.build(), true)?;
+        let mut payload = control.build();
+        payload.extend(trailer.into_iter().flat_map(Trailer::build));
+        let datagram = Datagram::build((local, remote), ports, &payload, true)?;
         let mut header = Header::new(local, remote, PROTOCOL_UDP, TTL);
         header.dscp = DSCP;
         header.packet(&datagram)

@@ -56,8 +56,8 @@ pub(super) fn plan(
         let segment = Place::segment(key);
         if *backup != local.view.host {
             if let Some(planned) = members.get_mut(&segment) {
-                planned.standby =
-                    rerouted(local, planned, backup).map(|to| PlannedStandby::new(key, to).into());
+                planned.standby = rerouted(local, planned, backup, bridge)
+                    .map(|to| PlannedStandby::new(key, to).into());
             }
             continue;
         }
@@ -84,16 +84,11 @@ pub(super) fn plan(
 }
 
 /// A segment behind the tunnel to `backup`, if it is behind another tunnel now.
-fn rerouted(local: &Local<'_>, planned: &Planned, backup: &Name) -> Option<Planned> {
+fn rerouted(local: &Local<'_>, planned: &Planned, backup: &Name, bridge: &Name) -> Option<Planned> {
     let Way::Tunnel { peer: before, vni } = planned.way else { return None };
-    let peer = local.underlay.peer_id(backup).filter(|peer| *peer != before)?;
+    let peer = local.usable_peer(backup, bridge).filter(|peer| *peer != before)?;
     let (way, port) = (Way::Tunnel { peer, vni }, Name::of_peer(backup));
-    (!local.view.peers_down.contains(backup)).then_some(Planned {
-        way,
-        port,
-        standby: None,
-        ..*planned
-    })
+    Some(Planned { way, port, standby: None, ..*planned })
 }
 
 /// The trunks that would flood to a VLAN if this host had the right to, as [`Local`] elects them.

@@ -32,7 +32,8 @@ use std::time::Duration;
 
 use bridge_model::compile::{FloodGroups, LagTable, Link, PassingTable, Tables, UnderlayTable};
 use bridge_model::lacp::Elsewhere;
-use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId, Name, PortId, SharedMap};
+use bridge_model::replicated::ClusterId;
+use bridge_model::types::{Epoch, Fid, InterfaceId, MemberId, Name, PortId, Revision, SharedMap};
 use cluster::inbox::Inbox;
 use fwd::counters::{CounterSlots, Owner, PortSlot};
 use fwd::{Live, ProtocolFrame};
@@ -40,7 +41,7 @@ use fwd_worker::{Links, Originator};
 use protocols::lacp::{Hold, WhyNot};
 use protocols::suppression::{Domains, Seeds};
 use rtrb::Consumer;
-use wire::bfd::Diagnostic;
+use wire::bfd::{Diagnostic, Trailer};
 use wire::rarp;
 
 use crate::drivers::failover::Keeper;
@@ -139,6 +140,8 @@ enum Order {
     Site(Box<Facts>),
     /// All workers run the tables of the newest site.
     Runs,
+    /// The new trailer of BFD packets.
+    Trailer(Option<Trailer>),
     /// Send these frames, each to a member of a learning domain.
     Announce(Vec<Announcement>),
     /// Send these frames as they are.
@@ -167,6 +170,13 @@ pub enum Report {
     PeerUp {
         /// The host or tunnel.
         name: Name,
+    },
+    /// A host's BFD packets name another revision.
+    PeerRevision {
+        /// The host.
+        name: Name,
+        /// The revision that it runs, if they name one.
+        runs: Option<(ClusterId, Revision)>,
     },
     /// The largest packet that reaches a peer has changed.
     PathMtu {
@@ -261,6 +271,13 @@ impl ProtocolHandle {
     /// All workers run the tables of the newest site. Does not wait.
     pub fn runs(&self) {
         self.orders.put(Order::Runs);
+    }
+
+    /// Sets the revision that BFD packets name. Does not wait.
+    pub fn announce_revision(&self, runs: Option<(ClusterId, Revision)>) {
+        let trailer =
+            runs.map(|(ClusterId(cluster), Revision(revision))| Trailer { cluster, revision });
+        self.orders.put(Order::Trailer(trailer));
     }
 
     /// By which any thread sends frames that tell the fabric where stations are, without haste. Does not wait.

@@ -138,6 +138,7 @@ impl Thread {
                     newest = Some(facts);
                 }
                 Order::Runs => runs = true,
+                Order::Trailer(trailer) => self.underlay.machine.set_trailer(trailer),
                 Order::Announce(frames) => self.transmitter.announcements.extend(frames),
                 Order::Probe(frames) => self.probe(frames),
                 Order::Send(frames) => {

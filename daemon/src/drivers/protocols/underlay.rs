@@ -6,7 +6,8 @@ use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use bridge_model::compile::UnderlayTable;
-use bridge_model::types::{Name, UnderlayId, VlanId};
+use bridge_model::replicated::ClusterId;
+use bridge_model::types::{Name, Revision, UnderlayId, VlanId};
 use fwd::Live;
 use fwd::underlay::{NextHop, NextHopKey, PeerCell};
 use fwd_worker::Links;
@@ -123,6 +124,10 @@ impl Underlay {
                 Action::PeerUp { name } => self.peer(Report::PeerUp { name: name.clone() }, &name),
                 Action::PeerDown { name, diagnostic } => {
                     self.peer(Report::PeerDown { name: name.clone(), diagnostic }, &name);
+                }
+                Action::Trailer { name, trailer } => {
+                    let runs = trailer.map(|one| (ClusterId(one.cluster), Revision(one.revision)));
+                    self.report(Report::PeerRevision { name, runs });
                 }
                 Action::PathMtu { name, mtu } => self.report(Report::PathMtu { name, mtu }),
                 Action::Message { from, payload } => keeper.receive_underlay(from, &payload),

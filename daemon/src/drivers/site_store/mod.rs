@@ -12,6 +12,7 @@
 mod backup;
 pub(crate) mod durable;
 mod last_document;
+mod reuse_marker;
 
 use std::fs;
 use std::io;
@@ -23,6 +24,8 @@ use bridge_model::preflight::capacity::DOCUMENT_BYTES;
 use bridge_model::text::{self, NotText};
 use bridge_model::types::Revision;
 use parking_lot::Mutex;
+
+use self::reuse_marker::MarkerFile;
 
 /// Where the cluster's store is, in the state folder.
 pub const CLUSTER_FOLDER: &str = "cluster";
@@ -104,6 +107,7 @@ pub struct SiteStore {
     revision: PathBuf,
     leases: PathBuf,
     last_document: PathBuf,
+    marker: Arc<MarkerFile>,
     known: Arc<Mutex<Known>>,
 }
 
@@ -131,6 +135,7 @@ impl SiteStore {
             revision,
             leases,
             last_document: state.join("last-document"),
+            marker: Arc::new(MarkerFile::open(state)),
             known: Arc::default(),
         }
     }
@@ -247,6 +252,7 @@ impl SiteStore {
     }
 
     fn write_notes(&self, notes: &[Note]) -> Result<(), WriteError> {
+        self.marker.flush()?;
         let text: Vec<String> = notes.iter().map(Note::line).collect();
         durable::replace(&self.revision, text.concat().as_bytes())
     }

@@ -73,6 +73,29 @@ fn gaps(world: &World, host: usize) -> Vec<Duration> {
 }
 
 #[test]
+fn a_trailer_is_reported_once_and_again_before_a_lost_tunnel_comes_up() {
+    let trailer = Some(wire::bfd::Trailer { cluster: [7; 16], revision: 9 });
+    for family in [4, 6] {
+        let (mut world, tables) = established(family, (100, 3));
+        let events = |world: &mut World| {
+            world.clear();
+            world.hosts[1].machine.set_trailer(trailer);
+            world.run(5 * S);
+            let kinds = world.events(0).into_iter().filter_map(|event| match event {
+                Action::Trailer { trailer: heard, .. } if heard == trailer => Some("trailer"),
+                Action::PeerDown { .. } => Some("down"),
+                Action::PeerUp { .. } => Some("up"),
+                _ => None,
+            });
+            kinds.collect::<Vec<_>>()
+        };
+        assert_eq!(events(&mut world), ["trailer"]);
+        world.restart(1, &tables[1]);
+        assert_eq!(events(&mut world), ["down", "trailer", "up"]);
+    }
+}
+
+#[test]
 fn a_session_is_up_as_soon_as_both_have_sent_their_first_packet() {
     for family in [4, 6] {
         let tables = pair(family, Some((100, 3)));

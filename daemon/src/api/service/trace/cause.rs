@@ -376,6 +376,9 @@ fn stranger(case: &Case<'_>, reason: DropReason) -> Option<String> {
         (_, None, _) => {
             format!("{source} is no host of {host}'s tunnel zones and no external VTEP.")
         }
+        (_, Some(peer), Some(bridge)) if case.site.view.quarantine.excludes(&peer.name, bridge) => {
+            format!("{} is left out of bridge {bridge} until it runs a newer revision.", peer.name)
+        }
         (_, Some(peer), bridge) => {
             format!("{} takes no part in bridge {}, which has VNI {vni}.", peer.name, bridge?)
         }

@@ -1,0 +1,253 @@
+//! Finds the reused VNIs and VIDs in the history of the site, at the cost of the new records.
+
+use std::collections::{BTreeMap, BTreeSet};
+use std::fmt;
+use std::sync::Arc;
+
+use super::Marker;
+use crate::replicated::{ClusterId, MemberRole, Object, Record, Replicated};
+use crate::topology::{Kind, LinkKey, ObjectRef, Topology};
+use crate::types::{Name, Revision, SharedMap, VlanId, Vni};
+
+/// Revisions between two sweeps, each of which visits every entry.
+const SWEEP_INTERVAL: u64 = 10_000;
+
+/// A number that selects a bridge on the wire.
+#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub enum Number {
+    /// A VNI, which is also the GRE key.
+    Vni(Vni),
+    /// A VID or QinQ pair of a gateway bridge.
+    Vlan(LinkKey),
+}
+
+impl fmt::Display for Number {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        match self {
+            Self::Vni(vni) => write!(f, "VNI {vni}"),
+            Self::Vlan(key) => write!(f, "VLAN {key}"),
+        }
+    }
+}
+
+/// By bridge, the lowest revision that a peer must run on account of each number.
+///
+/// A VNI is listed under the bridge that *took* it: an outdated peer would put another tenant behind it. A VLAN is
+/// listed under the bridge that *lost* it: an outdated gateway would still join the two.
+pub(super) type Requirements = SharedMap<Name, BTreeMap<Number, Revision>>;
+
+/// The last time that a bridge gave up a number.
+#[derive(Clone, Debug)]
+struct Release {
+    bridge: Name,
+    at: Revision,
+    /// The bridge's own requirement for the number, which applies again if it takes the number back.
+    required: Revision,
+}
+
+/// The reuse of numbers up to one revision, as one host sees it. A clone is cheap.
+#[derive(Clone, Debug, Default)]
+pub struct Ledger {
+    pub(super) marker: Marker,
+    /// The last revision that was read. `None` while only the marker is known.
+    pub(super) revision: Option<Revision>,
+    pub(super) requirements: Requirements,
+    /// Hosts that have or had a trunk.
+    pub(super) gateways: BTreeSet<Name>,
+    releases: SharedMap<Number, Release>,
+    /// When a bridge was last deleted. A later one of the same name may be another tenant's.
+    deletions: SharedMap<Name, Revision>,
+    /// The history is forgotten up to here, so any VNI may have been released by then.
+    horizon: Revision,
+    swept: Revision,
+}
+
+impl From<Marker> for Ledger {
+    fn from(marker: Marker) -> Self {
+        Self { marker, ..Self::default() }
+    }
+}
+
+impl Ledger {
+    /// The summary to store before a site of this revision becomes the site file.
+    pub const fn marker(&self) -> &Marker {
+        &self.marker
+    }
+
+    /// The cluster that numbers the revisions, unless this host has no peer in it.
+    pub fn cluster(&self) -> Option<ClusterId> {
+        (!self.marker.hosts.is_empty()).then_some(self.marker.cluster)
+    }
+
+    /// The ledger of host `me` at the revision of `state`.
+    #[must_use]
+    pub fn after(&self, me: &Name, state: &Replicated) -> Self {
+        let hosts = self.peers(me, state);
+        if hosts.is_empty() {
+            return Self::default();
+        }
+        let read = self
+            .revision
+            .filter(|read| self.marker.cluster == state.cluster && *read <= state.revision);
+        let mut next = if read.is_some() { self.clone() } else { Self::default() };
+        (next.marker.cluster, next.marker.hosts) = (state.cluster, hosts);
+        next.catch_up(read.unwrap_or_default(), state);
+        next
+    }
+
+    /// The other members that forward. A removed member may still run, and counts until it leaves the site too.
+    fn peers(&self, me: &Name, state: &Replicated) -> Arc<BTreeSet<Name>> {
+        let known = &self.marker.hosts;
+        let members = || {
+            let all = state.members.iter().filter(|member| member.role != MemberRole::Witness);
+            all.map(|member| &member.name).filter(|name| *name != me)
+        };
+        if members().count() == known.len() && members().all(|name| known.contains(name)) {
+            return Arc::clone(known);
+        }
+        let former = known.iter().filter(|host| {
+            self.marker.cluster == state.cluster && state.topology.hosts.contains_key(*host)
+        });
+        Arc::new(members().chain(former).cloned().collect())
+    }
+
+    fn catch_up(&mut self, read: Revision, state: &Replicated) {
+        let site = &state.topology;
+        (self.revision, self.horizon) = (Some(state.revision), state.history.oldest());
+        if read < self.horizon {
+            self.assume_reuse(read, state);
+        }
+        let first = Revision(read.max(self.horizon).0 + 1);
+        for record in state.history.since(first).unwrap_or_default() {
+            self.read(&record);
+            self.note_former_gateways(&record, site);
+        }
+        let links = site.trunks.values().flat_map(|trunk| site.links_of_trunk(trunk));
+        self.gateways.extend(links.map(|link| link.host.clone()));
+        if self.horizon.0 >= self.swept.0 + SWEEP_INTERVAL {
+            self.sweep(site);
+        }
+    }
+
+    /// Records after `read` are missing, so every bridge that has changed since may have a reused VNI.
+    fn assume_reuse(&mut self, read: Revision, state: &Replicated) {
+        for bridge in state.topology.bridges.values() {
+            let stamp = state.stamps.get(&ObjectRef::new(Kind::Bridge, &bridge.name));
+            if let Some((vni, stamp)) = bridge.vni.zip(stamp)
+                && stamp.changed > read
+            {
+                self.require(&bridge.name, Number::Vni(vni), stamp.changed.min(self.horizon));
+            }
+        }
+    }
+
+    fn read(&mut self, record: &Record) {
+        let mut taken = Vec::new();
+        for change in &record.objects {
+            let [before, after] =
+                [&change.before, &change.after].map(|side| side.as_ref().map(Object::bare));
+            if let (Some(Object::Bridge(bridge)), None) = (before, after) {
+                self.deletions.insert(bridge.name.clone(), record.revision);
+            }
+            let (before, after) = (before.and_then(number_of), after.and_then(number_of));
+            if before == after {
+                continue;
+            }
+            if let Some((number, bridge)) = before {
+                let (at, required) = (record.revision, self.waive(bridge, &number));
+                self.releases.insert(number, Release { bridge: bridge.clone(), at, required });
+            }
+            taken.extend(after);
+        }
+        // After all releases, because one change can swap numbers.
+        for (number, bridge) in taken {
+            match number {
+                Number::Vni(_) => self.take_vni(bridge, number),
+                Number::Vlan(key) => self.take_vlan(bridge, &key),
+            }
+        }
+    }
+
+    fn take_vni(&mut self, bridge: &Name, vni: Number) {
+        let required = match self.releases.remove(&vni) {
+            Some(release) if self.is_by(&release, bridge) => release.required,
+            Some(release) => release.at,
+            None => Revision::default(),
+        };
+        self.require(bridge, vni, required.max(self.horizon));
+    }
+
+    fn take_vlan(&mut self, bridge: &Name, key: &LinkKey) {
+        let number = |inner_vid| Number::Vlan(LinkKey { inner_vid, ..key.clone() });
+        self.waive(bridge, &number(key.inner_vid));
+        // A whole VID overlaps each of its QinQ pairs.
+        let overlapping: Vec<Number> = if key.inner_vid.is_some() {
+            vec![number(None), number(key.inner_vid)]
+        } else {
+            let all = self.releases.range(number(None)..=number(VlanId::new(VlanId::MAX).ok()));
+            all.map(|(number, _)| number.clone()).collect()
+        };
+        for number in overlapping {
+            let release = self.releases.get(&number).filter(|one| !self.is_by(one, bridge));
+            if let Some(Release { bridge, at, .. }) = release.cloned() {
+                self.require(&bridge, number, at);
+            }
+        }
+    }
+
+    /// Whether `bridge` itself made the release, and not a deleted one of its name.
+    fn is_by(&self, release: &Release, bridge: &Name) -> bool {
+        release.bridge == *bridge && self.deletions.get(bridge).is_none_or(|at| *at < release.at)
+    }
+
+    fn require(&mut self, bridge: &Name, number: Number, revision: Revision) {
+        if revision > Revision::default() {
+            let mut numbers = self.requirements.get(bridge).cloned().unwrap_or_default();
+            numbers.insert(number, revision);
+            self.requirements.insert(bridge.clone(), numbers);
+            self.marker.required = self.marker.required.max(revision);
+        }
+    }
+
+    /// Removes a requirement and returns it.
+    fn waive(&mut self, bridge: &Name, number: &Number) -> Revision {
+        let Some(numbers) = self.requirements.get_mut(bridge) else { return Revision::default() };
+        let required = numbers.remove(number).unwrap_or_default();
+        if numbers.is_empty() {
+            self.requirements.remove(bridge);
+        }
+        required
+    }
+
+    /// An outdated host still uses a trunk that the site has lost.
+    fn note_former_gateways(&mut self, record: &Record, site: &Topology) {
+        for before in record.objects.iter().filter_map(|change| change.before.as_ref()) {
+            let links = match before.bare() {
+                Object::Trunk(trunk) => site.links_of_trunk(trunk),
+                Object::Lag(lag) => &lag.members,
+                _ => continue,
+            };
+            self.gateways.extend(links.iter().map(|link| link.host.clone()));
+        }
+    }
+
+    /// Bounds the ledger by the size of the history and of the site.
+    fn sweep(&mut self, site: &Topology) {
+        let horizon = self.horizon;
+        self.swept = horizon;
+        self.releases.retain(|_, release| release.at > horizon);
+        self.deletions.retain(|_, at| *at > horizon);
+        self.requirements.retain(|bridge, numbers| {
+            site.bridges.contains_key(bridge) || numbers.values().any(|at| *at > horizon)
+        });
+    }
+}
+
+/// The number that an object assigns, and the bridge that gets it.
+fn number_of(object: &Object) -> Option<(Number, &Name)> {
+    match object {
+        Object::Bridge(bridge) => Some((Number::Vni(bridge.vni?), &bridge.name)),
+        Object::VlanLink(link) => Some((Number::Vlan(link.key.clone()), &link.bridge)),
+        _ => None,
+    }
+}

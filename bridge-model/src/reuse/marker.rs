@@ -1,0 +1,36 @@
+//! The part of the ledger that a host needs at start-up, before its store is open.
+
+use std::collections::BTreeSet;
+use std::fmt;
+use std::sync::Arc;
+
+use crate::replicated::ClusterId;
+use crate::types::{Name, Revision};
+
+/// A summary of a [`Ledger`](super::Ledger). Its text is one line: the cluster, the revision and the hosts.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Marker {
+    pub(super) cluster: ClusterId,
+    /// A peer that runs this revision may take part in every bridge.
+    pub(super) required: Revision,
+    /// The peers that follow the same log. The revisions of any other host cannot be compared.
+    pub(super) hosts: Arc<BTreeSet<Name>>,
+}
+
+impl Marker {
+    /// Reads what `Display` has written.
+    pub fn parse(text: &str) -> Option<Self> {
+        let mut words = text.split_whitespace();
+        let cluster = ClusterId(u128::from_str_radix(words.next()?, 16).ok()?.to_be_bytes());
+        let required = Revision(words.next()?.parse().ok()?);
+        let hosts = words.map(|host| host.parse().ok()).collect::<Option<_>>()?;
+        Some(Self { cluster, required, hosts: Arc::new(hosts) })
+    }
+}
+
+impl fmt::Display for Marker {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        write!(f, "{} {}", self.cluster, self.required)?;
+        self.hosts.iter().try_for_each(|host| write!(f, " {host}"))
+    }
+}

@@ -1,0 +1,151 @@
+use std::fmt::Write as _;
+use std::time::Duration;
+
+use super::*;
+use crate::replicated::{
+    Action, Answer, Author, ClusterId, Command, History, Member, MemberRole, Members, NodeId,
+    Replicated, WallTime,
+};
+use crate::types::{Name, Revision};
+
+const CLUSTER: ClusterId = ClusterId([7; 16]);
+
+fn name(text: &str) -> Name {
+    text.parse().unwrap()
+}
+
+fn members(names: &[&str]) -> Members {
+    let member = |(id, host): (u64, &&str)| Member {
+        id: NodeId(id),
+        name: name(host),
+        role: MemberRole::Gateway,
+        address: String::new(),
+        key: [0; 32],
+        joined: WallTime(0),
+        incarnation: 0,
+    };
+    Members::new((1..).zip(names).map(member), [])
+}
+
+/// The states after each of some sites, from revision 1. A site lists `BRIDGE:VNI`, or `BRIDGE:VNI:VID[.INNER]`.
+fn states(sites: &[&str]) -> Vec<Replicated> {
+    let members = members(&["me", "gw", "cn"]);
+    let mut state = Replicated { cluster: CLUSTER, members, ..Replicated::default() };
+    let step = |(index, site): (u64, &&str)| {
+        let (mut bridges, mut links) = (String::new(), String::new());
+        for words in site.split_whitespace().map(|one| one.split(':').collect::<Vec<_>>()) {
+            write!(bridges, "{{name: {}, vni: {}}},", words[0], words[1]).unwrap();
+            if let Some(vid) = words.get(2).map(|vids| vids.replace('.', ", innerVid: ")) {
+                write!(links, "{{gatewayBridge: g, vid: {vid}, bridge: {}}},", words[0]).unwrap();
+            }
+        }
+        let text = format!(
+            "hosts: [{{name: me}}, {{name: gw}}, {{name: cn}}, {{name: standalone}}]
+gatewayBridges: [{{name: g}}]
+trunks: [{{name: t, gatewayBridge: g, host: gw, interface: t}}]
+bridges: [{bridges}]
+vlanLinks: [{links}]"
+        );
+        let action = Action::Restore(crate::site::parse("site", &text).unwrap().into());
+        let command = Command { at: WallTime(0), author: Author::default(), request: None, action };
+        assert!(matches!(state.apply(index, &command), Answer::Changed(_)));
+        state.clone()
+    };
+    (1..).zip(sites).map(step).collect()
+}
+
+fn ledger(states: &[Replicated]) -> Ledger {
+    states.iter().fold(Ledger::default(), |ledger, state| ledger.after(&name("me"), state))
+}
+
+/// The lowest revision with which `host` takes part in red, and in blue.
+fn required(ledger: &Ledger, host: &str) -> [u64; 2] {
+    ["red", "blue"].map(|bridge| {
+        let is_enough = |revision: &u64| {
+            let mut peers = PeerRevisions::default();
+            peers.report(Duration::ZERO, name(host), (CLUSTER, Revision(*revision)));
+            !Quarantine::new(ledger, &peers).excludes(&name(host), &name(bridge))
+        };
+        (0..10).find(is_enough).unwrap()
+    })
+}
+
+#[track_caller]
+fn check(sites: &[&str], host: &str, expected: [u64; 2]) {
+    let states = states(sites);
+    assert_eq!(required(&ledger(&states), host), expected, "step by step");
+    assert_eq!(required(&ledger(&states[states.len() - 1..]), host), expected, "at once");
+}
+
+#[test]
+fn a_bridge_with_a_reused_vni_needs_the_revision_that_released_it() {
+    check(&["red:1", "", "blue:1"], "cn", [0, 2]);
+    check(&["red:1", "red:2", "red:2 blue:1"], "cn", [0, 2]);
+    check(&["red:1 blue:2", "red:2 blue:1"], "cn", [2, 2]);
+    check(&["red:1", "", "red:1"], "cn", [2, 0]);
+    check(&["red:1", "red:2", "", "red:1"], "cn", [2, 0]);
+    check(&["red:1", "blue:1", "red:1"], "cn", [3, 0]);
+    check(&["red:1", "blue:1", "blue:2", "blue:1"], "cn", [0, 2]);
+}
+
+#[test]
+fn a_bridge_that_lost_a_vlan_to_another_needs_that_revision_of_gateways_only() {
+    for (was, is) in [("7", "7"), ("7.1", "7.1"), ("7", "7.1"), ("7.1", "7")] {
+        let sites = [&*format!("red:1:{was}"), "red:1", &format!("red:1 blue:2:{is}")];
+        check(&sites, "gw", [2, 0]);
+        check(&sites, "cn", [0, 0]);
+    }
+    check(&["red:1:7 blue:2", "red:1 blue:2:7", "red:1:7 blue:2"], "gw", [0, 3]);
+}
+
+#[test]
+fn changes_without_reuse_wait_for_nobody() {
+    for sites in [
+        ["red:1:7", "red:1", "red:1:7"],
+        ["red:1", "red:2", "red:1"],
+        ["red:1:7", "", "blue:2:8"],
+        ["red:1:7.1", "red:1", "red:1 blue:2:7.2"],
+    ] {
+        let quarantine = Quarantine::new(&ledger(&states(&sites)), &PeerRevisions::default());
+        assert_eq!(quarantine, Quarantine::default(), "{sites:?}");
+    }
+}
+
+#[test]
+fn forgotten_history_counts_as_reuse() {
+    let mut state = states(&["red:1 old:2", "red:1", "red:1 blue:2"]).remove(2);
+    state.history = History::new(state.history.records().skip(2).cloned(), Revision(2));
+    assert_eq!(required(&ledger(&[state]), "cn"), [1, 2]);
+}
+
+#[test]
+fn a_removed_member_stays_excluded_and_a_standalone_host_never_is() {
+    let mut states = states(&["red:1", "blue:1"]);
+    states[1].members = members(&["me", "gw"]);
+    assert_eq!(required(&ledger(&states), "cn"), [0, 2]);
+    assert_eq!(required(&ledger(&states), "standalone"), [0, 0]);
+}
+
+#[test]
+fn a_starting_host_excludes_outdated_peers_from_all_bridges_until_it_has_the_history() {
+    let states = states(&["red:1", "red:2 blue:1"]);
+    let started = Ledger::from(Marker::parse(&ledger(&states).marker().to_string()).unwrap());
+    assert_eq!(required(&started, "cn"), [2, 2]);
+    assert_eq!(required(&started.after(&name("me"), &states[1]), "cn"), [0, 2]);
+}
+
+#[test]
+fn evidence_counts_only_from_this_cluster_and_since_the_tunnel_was_last_down() {
+    let (cn, at) = (name("cn"), Duration::from_secs);
+    let mut peers = PeerRevisions::default();
+    peers.report(at(1), cn.clone(), (CLUSTER, Revision(5)));
+    peers.tunnel(at(2), cn.clone(), None);
+    peers.report(at(1), cn.clone(), (CLUSTER, Revision(5)));
+    assert_eq!(peers.of(CLUSTER, &cn), Revision(0));
+    peers.tunnel(at(3), cn.clone(), Some((ClusterId([8; 16]), Revision(9))));
+    assert_eq!(peers.of(CLUSTER, &cn), Revision(0));
+    peers.tunnel(at(4), cn.clone(), Some((CLUSTER, Revision(3))));
+    assert_eq!(peers.of(CLUSTER, &cn), Revision(3));
+    peers.report(at(4), cn.clone(), (CLUSTER, Revision(5)));
+    assert_eq!(peers.of(CLUSTER, &cn), Revision(5));
+}

@@ -1,0 +1,145 @@
+//! Feeds the [quarantine](bridge_model::reuse) of outdated hosts, and tells the peers which revision runs here.
+
+use std::collections::BTreeMap;
+use std::time::Duration;
+
+use bridge_model::replicated::{ClusterId, Replicated};
+use bridge_model::reuse::{Ledger, PeerRevisions, Quarantine};
+use bridge_model::types::{Name, Revision};
+use proto::failure::Failure;
+use wire::bfd::State;
+
+use super::Control;
+use crate::drivers::protocols::Report;
+use crate::state::Shared;
+use crate::state::conditions::{Condition, Reason};
+
+/// A connected host reports a new revision within this time, so only a longer wait is a condition.
+const PATIENCE: Duration = Duration::from_secs(3);
+/// Interval between updates of the conditions.
+const DESCRIBE: Duration = Duration::from_secs(1);
+
+/// The revision in a member's status report.
+#[derive(Debug)]
+pub struct ReportedRevision {
+    /// The member.
+    pub host: Name,
+    /// The revision that all its workers run.
+    pub runs: (ClusterId, Revision),
+    /// When the report arrived.
+    pub heard: Duration,
+}
+
+#[derive(Default)]
+pub(super) struct Reuse {
+    /// For the running site.
+    ledger: Ledger,
+    peers: PeerRevisions,
+    announced: Option<(ClusterId, Revision)>,
+    /// Since when each reachable outdated host has been at its revision.
+    waiting: BTreeMap<(Name, Revision), Duration>,
+    described: Duration,
+}
+
+impl Reuse {
+    pub(super) fn new(ledger: Ledger) -> Self {
+        Self { ledger, ..Self::default() }
+    }
+
+    /// Takes the evidence in a report of the protocol thread.
+    pub(super) fn hear(&mut self, now: Duration, report: &Report, shared: &Shared) {
+        let (name, runs) = match report {
+            Report::PeerRevision { name, runs } => (name, *runs),
+            Report::PeerDown { name, .. } => (name, None),
+            _ => return,
+        };
+        if shared.site().topology.hosts.contains_key(name) {
+            self.peers.tunnel(now, name.clone(), runs);
+        }
+    }
+
+    /// The revision to put into BFD packets.
+    fn running(&self, shared: &Shared) -> Option<(ClusterId, Revision)> {
+        let cluster = self.ledger.cluster()?;
+        // The programmed revision dips to 0 at the first install, although the tables only get newer.
+        let before = self.announced.filter(|(of, _)| *of == cluster).unwrap_or_default().1;
+        let programmed = *shared.programmed().borrow();
+        Some((cluster, programmed.max(before).min(shared.site().revision)))
+    }
+
+    fn conditions(&mut self, now: Duration, shared: &Shared) -> Vec<Condition> {
+        let (site, protocols) = (shared.site(), shared.protocols.get());
+        let quarantine = &site.view.quarantine;
+        // A host without a working tunnel loses no frame to the quarantine.
+        let reachable = quarantine.hosts().filter(|(host, _)| {
+            let peer = protocols.peer(host);
+            peer.is_some_and(|peer| peer.bfd.as_ref().is_none_or(|bfd| bfd.state == State::Up))
+        });
+        let waiting = reachable.map(|(host, runs)| {
+            let key = (host.clone(), runs);
+            let since = self.waiting.get(&key).copied().unwrap_or(now);
+            (key, since)
+        });
+        self.waiting = waiting.collect();
+        let late = self.waiting.iter().filter(|(_, since)| now >= **since + PATIENCE);
+        late.filter_map(|((host, _), _)| {
+            let wait = quarantine.wait(&self.ledger, &site.topology, &site.view.host, host)?;
+            Some(Condition::new(Reason::ReuseWaiting, format!("hosts/{host}"), wait.to_string()))
+        })
+        .collect()
+    }
+}
+
+impl Control {
+    /// Installs the site of `state` in the same tables as the quarantine that it needs.
+    pub(super) fn install_state(
+        &mut self,
+        state: &Replicated,
+        text: Option<&str>,
+    ) -> Result<(), Failure> {
+        let running = self.set_ledger(self.reuse.ledger.after(&self.view.host, state));
+        let installed = self.install((state.cluster, state.revision), &state.topology, text);
+        if installed.is_err() {
+            self.set_ledger(running);
+        } else if self.view.quarantine != self.shared.site().view.quarantine {
+            // The site can be unchanged, as after a bridge was deleted and created again.
+            self.republish(&[]);
+        }
+        installed
+    }
+
+    /// Returns the previous ledger.
+    fn set_ledger(&mut self, ledger: Ledger) -> Ledger {
+        self.site_file.store().set_reuse_marker(ledger.marker());
+        let previous = std::mem::replace(&mut self.reuse.ledger, ledger);
+        self.update_quarantine();
+        previous
+    }
+
+    /// True if the site has to be compiled again.
+    pub(super) fn update_quarantine(&mut self) -> bool {
+        let quarantine = Quarantine::new(&self.reuse.ledger, &self.reuse.peers);
+        std::mem::replace(&mut self.view.quarantine, quarantine) != self.view.quarantine
+    }
+
+    pub(super) fn take_revisions(&mut self, reports: Vec<ReportedRevision>) {
+        for ReportedRevision { host, runs, heard } in reports {
+            self.reuse.peers.report(heard, host, runs);
+        }
+        if self.update_quarantine() {
+            self.republish(&[]);
+        }
+    }
+
+    pub(super) fn follow_reuse(&mut self, now: Duration) {
+        let running = self.reuse.running(&self.shared);
+        if std::mem::replace(&mut self.reuse.announced, running) != running {
+            self.protocol.announce_revision(running);
+        }
+        if now >= self.reuse.described + DESCRIBE {
+            self.reuse.described = now;
+            let conditions = self.reuse.conditions(now, &self.shared);
+            self.shared.observed.lock().reuse = conditions;
+        }
+    }
+}
