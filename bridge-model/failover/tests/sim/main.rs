@@ -12,6 +12,8 @@ mod probes;
 #[cfg(test)]
 mod process;
 #[cfg(test)]
+mod reuse;
+#[cfg(test)]
 mod site;
 #[cfg(test)]
 #[path = "../support/mod.rs"]
