@@ -10,6 +10,7 @@ use cluster_security::identity::{self, ClientIdentity, MemberIdentity};
 use cluster_security::token::{ApiToken, JOIN_PREFIX, JoinToken};
 use failover::claims::Claim;
 use failover::heartbeat::Heartbeat;
+use failover::paths::notice::{Notice, Secret};
 use failover::probing;
 use failover::switchover::digest;
 use hmac::{Hmac, Mac as _};
@@ -38,6 +39,7 @@ pub fn sealed(input: &[u8]) -> Outcome {
         trunk_probe(&sealed, &key),
         trunk_report(&sealed, &key),
         switchover(&sealed, &key),
+        failure_notice(&sealed),
         join_token(&with_checksum(input)),
         join_token(&text),
         api_token(&text),
@@ -93,6 +95,14 @@ fn switchover(sealed: &[u8], key: &ClusterKey) -> Option<()> {
     let mut frames = digest::open(sealed, key)?;
     frames.truncate(digest::MAX_FRAMES);
     assert_eq!(digest::open(&digest::seal(&frames, key), key), Some(frames));
+    Some(())
+}
+
+fn failure_notice(sealed: &[u8]) -> Option<()> {
+    let secret = Secret(SECRET);
+    let notice = Notice::open(sealed, secret)?;
+    assert_eq!(Notice::sender(sealed), Some(notice.from));
+    assert_eq!(Notice::open(&notice.seal(secret), secret), Some(notice));
     Some(())
 }
 

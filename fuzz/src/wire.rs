@@ -119,6 +119,11 @@ fn too_big(frame: &[u8]) {
 
 fn datagrams(packet: &Packet<'_>) {
     let _ = icmp::Message::parse(packet);
+    if let Some((carrier, payload)) = wire::host_message::parse(packet) {
+        let built =
+            wire::host_message::build((packet.source, packet.destination), carrier, payload);
+        assert!(built.is_some_and(|built| built.ends_with(payload)));
+    }
     queries(packet);
     if let Some(discovery) = Discovery::parse(packet) {
         let built = discovery.build();

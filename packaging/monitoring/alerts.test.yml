@@ -25,6 +25,22 @@ tests:
           - {labels: '{alertname="SluiceDown"}', value: 1}
           - {labels: '{alertname="SluiceMemberUnreachable"}', value: 1}
 
+  - name: a lost heartbeat path is one alert
+    interval: 1m
+    input_series:
+      - series: 'sluice_heartbeat_path_up{job="sluice", instance="a", host="gw-a", member="gw-b", path="underlay"}'
+        values: 0x7
+      - series: 'sluice_condition{job="sluice", instance="a", host="gw-a", code="HEARTBEAT_PATH_LOST", severity="warning", object="members/gw-b"}'
+        values: 1x7
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 1m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="SluiceHeartbeatPathLost"}', value: 1}
+
   - name: a member that is cut off does not blame the others
     interval: 1m
     input_series:

@@ -101,6 +101,16 @@ groups:
           commands: |
             sluice status --all-hosts
 
+      - alert: SluiceHeartbeatPathLost
+        expr: sluice_heartbeat_path_up == 0
+        for: 2m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.host }} does not hear {{ $labels.member }} on the path {{ $labels.path }}"
+          description: Heartbeats have one path fewer to lose.
+          commands: |
+            sluice status --host {{ $labels.host }}
+
       - alert: SluiceDrainForgotten
         expr: max without (instance, host) (sluice_cluster_member_drained) == 1
         for: 4h
@@ -232,7 +242,7 @@ groups:
       - alert: SluiceWarning
         expr: |
           sluice_condition{severity="warning", cause="",
-            code!~"MEMBER_SILENT|CERTIFICATE_EXPIRING|LAG_MEMBER_OUT|STATION_FLAPPING|PATH_MTU"}
+            code!~"MEMBER_SILENT|HEARTBEAT_PATH_LOST|CERTIFICATE_EXPIRING|LAG_MEMBER_OUT|STATION_FLAPPING|PATH_MTU"}
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -56,6 +56,11 @@ pub struct Coordinator {
     wanted_since: Option<Duration>,
     /// The leader and the generation of the proposal that waits for an answer.
     asked: Option<(NodeId, Generation)>,
+    leaderless_since: Option<Duration>,
+    /// What the heartbeat thread was told.
+    is_leaderless: Option<bool>,
+    /// After a time without a leader, detached members have until then to find the new one.
+    regrouped: Duration,
 }
 
 /// What the next assignment depends on.
@@ -97,6 +102,9 @@ impl Coordinator {
             reviewed: None,
             wanted_since: None,
             asked: None,
+            leaderless_since: None,
+            is_leaderless: None,
+            regrouped: Duration::ZERO,
         }
     }
 
@@ -111,19 +119,45 @@ impl Coordinator {
             Event::State(state, incarnation) => {
                 self.follow(state, incarnation).into_iter().map(Action::Tell).collect()
             }
-            Event::Review { state, overview, leader } => match self.wanted(state, overview) {
-                Ok(Some(next)) => {
-                    let is_due = self.is_due(now, overview, leader, next.generation);
-                    is_due.then(|| Action::Propose(Box::new(next))).into_iter().collect()
-                }
-                other => {
-                    self.wanted_since = None;
-                    other.err().map(Action::Impossible).into_iter().collect()
-                }
-            },
+            Event::Review { state, overview, leader } => {
+                let order = self.follow_leader(now, leader).map(Action::Tell);
+                order.into_iter().chain(self.review(now, state, overview, leader)).collect()
+            }
             Event::Answered => {
                 self.asked = None;
                 Vec::new()
+            }
+        }
+    }
+
+    fn follow_leader(&mut self, now: Duration, leader: Option<NodeId>) -> Option<Order> {
+        self.leaderless_since = leader.is_none().then(|| self.leaderless_since.unwrap_or(now));
+        let is_leaderless = self.leaderless_since.is_some_and(|at| now >= at + Timing::LEADERLESS);
+        if is_leaderless {
+            self.regrouped = now + Timing::of(self.timers).grace;
+        }
+        let is_news = self.is_leaderless.replace(is_leaderless) != Some(is_leaderless);
+        is_news.then_some(Order::Leaderless(is_leaderless))
+    }
+
+    fn review(
+        &mut self,
+        now: Duration,
+        state: &Replicated,
+        overview: &Overview,
+        leader: Option<NodeId>,
+    ) -> Option<Action> {
+        let is_regrouping =
+            now < self.regrouped && overview.view.values().any(PeerView::is_detached);
+        match self.wanted(state, overview) {
+            Ok(Some(next)) => {
+                let is_due =
+                    self.is_due(now, overview, leader.filter(|_| !is_regrouping), next.generation);
+                is_due.then(|| Action::Propose(Box::new(next)))
+            }
+            other => {
+                self.wanted_since = None;
+                other.err().map(Action::Impossible)
             }
         }
     }

@@ -30,6 +30,7 @@ pub mod gateway;
 pub mod heartbeat;
 pub mod lease;
 pub mod member;
+pub mod paths;
 pub mod probing;
 pub mod spof;
 pub mod switchover;

@@ -13,6 +13,7 @@ use bridge_model::types::Name;
 use crate::Timing;
 use crate::heartbeat::Heartbeat;
 use crate::lease::{self, LeaseMachine, PeerView, Readiness, Succession};
+use crate::paths::{Path, PathView, Paths};
 use crate::switchover::digest::FrameDigest;
 
 /// What happens on the heartbeat thread.
@@ -30,6 +31,10 @@ pub enum Event {
     Begin(NodeId, Incarnation),
     /// The members to exchange heartbeats with.
     Contacts(BTreeSet<NodeId>),
+    /// The paths on which their heartbeats are expected.
+    Paths(BTreeSet<(NodeId, Path)>),
+    /// An authentic heartbeat of this member has come by this path.
+    Heard(NodeId, Path),
     /// Another machine gives an order.
     Order(Order),
 }
@@ -49,6 +54,8 @@ pub enum Order {
     Lags(Vec<SharedLag>),
     /// What this host is ready for.
     Readiness(Readiness),
+    /// Whether this member has been without a Raft leader for longer than an election.
+    Leaderless(bool),
     /// Name these frames to these new forwarders.
     SendDigests(BTreeSet<NodeId>, Vec<FrameDigest>),
     /// Fail on purpose for a while: on one segment, or as a whole.
@@ -137,6 +144,8 @@ impl Failed {
 pub struct Overview {
     /// The members, this one included.
     pub view: BTreeMap<NodeId, PeerView>,
+    /// The heartbeat paths to those that are heard.
+    pub paths: PathView,
     /// What has failed.
     pub failed: Failed,
     /// Members that an arbiter has fenced and hears again.
@@ -167,6 +176,7 @@ struct Known {
     unusable: BTreeSet<Name>,
     lags: Vec<SharedLag>,
     readiness: Readiness,
+    is_leaderless: bool,
 }
 
 #[derive(Debug)]
@@ -192,6 +202,9 @@ pub struct Member {
     is_attached: bool,
     leases: Option<LeaseMachine>,
     known: Known,
+    paths: Paths,
+    /// What the lease machine was told.
+    is_detached: bool,
     /// The gates that were last reported as open.
     open: BTreeSet<(Generation, GateId)>,
     failed: Failed,
@@ -234,6 +247,8 @@ impl Member {
                 self.known.contacts.clone_from(&contacts);
                 self.tell(now, lease::Event::Contacts(contacts));
             }
+            Event::Paths(paths) => self.paths.configure(now, paths),
+            Event::Heard(member, path) => self.paths.hear(now, member, path, &self.timing()),
             Event::Order(order) => self.follow(now, order),
         }
         std::mem::take(&mut self.actions)
@@ -243,6 +258,7 @@ impl Member {
     fn begin(&mut self, now: Duration, me: NodeId, incarnation: Incarnation) {
         self.leases = Some(LeaseMachine::new(now, me, incarnation, Timing::of));
         self.failed = Failed::default();
+        self.is_detached = false;
         self.tell(now, lease::Event::Configured(self.known.configured));
         self.tell(now, lease::Event::Contacts(self.known.contacts.clone()));
         if self.known.is_told {
@@ -294,9 +310,9 @@ impl Member {
                 self.known.readiness = readiness;
                 self.tell(now, lease::Event::Readiness(readiness));
             }
+            Order::Leaderless(is_leaderless) => self.known.is_leaderless = is_leaderless,
             Order::Drill(segment) => {
-                let timing = self.leases.as_ref().map(LeaseMachine::timing).unwrap_or_default();
-                self.drill = Some(Drill { segment, end: now + timing.drill() });
+                self.drill = Some(Drill { segment, end: now + self.timing().drill() });
                 self.tell_unusable(now);
             }
             Order::SendDigests(to, frames) if !self.is_muted() => {
@@ -305,6 +321,10 @@ impl Member {
             Order::Failed(failed) if self.leases.is_none() => self.note_failed(now, failed),
             Order::SendDigests(..) | Order::Failed(_) => {}
         }
+    }
+
+    fn timing(&self) -> Timing {
+        self.leases.as_ref().map(LeaseMachine::timing).unwrap_or_default()
     }
 
     /// Whether a drill cuts this host off from all heartbeats.
@@ -362,6 +382,11 @@ impl Member {
         if self.drill.take_if(|drill| now >= drill.end).is_some() {
             self.tell_unusable(now);
         }
+        let is_detached =
+            self.known.is_leaderless || self.paths.has_just_lost_cluster(now, &self.timing());
+        if std::mem::replace(&mut self.is_detached, is_detached) != is_detached {
+            self.tell(now, lease::Event::Detached(is_detached));
+        }
         let stalls = &mut self.stalls;
         let pause = now.saturating_sub(std::mem::replace(&mut stalls.last_turn, now));
         if pause >= stalls.recent || now >= stalls.recent_at + Timing::STALL_MEMORY {
@@ -377,11 +402,15 @@ impl Member {
         let lease = leases.lease().and_then(|end| end.checked_sub(now));
         let overview = Arc::new(Overview {
             view: leases.view(now),
+            paths: self.paths.view(now, &leases.timing()),
             failed: self.failed.clone(),
             doubted: leases.doubted(now),
             is_settled: leases.is_settled(),
             // A drill stands for a dead host, which would propose nothing.
-            may_propose: leases.may_propose(now) && !self.is_muted(),
+            may_propose: leases.may_propose(now)
+                && !self.is_muted()
+                && !is_detached
+                && !leases.has_hidden_holder(now),
             committed: leases.committed().map_or(Generation(0), |known| known.generation()),
             lease: lease.filter(|left| !left.is_zero()),
             held_up: self.stalls.recent,

@@ -1,4 +1,6 @@
-//! Single points of failure: VLANs that one host, trunk or arbiter would stop. And the VLANs that have stopped.
+//! Single points of failure: VLANs that one host, trunk, arbiter or network would stop. And the VLANs that have stopped.
+
+mod networks;
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -8,6 +10,7 @@ use bridge_model::topology::{GatewayBridge, VlanSet};
 use bridge_model::types::{Name, Revision, VlanId};
 
 use crate::lease::PeerView;
+use crate::paths::PathView;
 
 /// How the members look from here.
 pub type View = BTreeMap<NodeId, PeerView>;
@@ -50,6 +53,8 @@ pub struct Missing {
     pub gone: Vec<Name>,
     /// They have no working trunk of a segment, by its place in the assignment.
     pub stranded: BTreeSet<(NodeId, u16)>,
+    /// The heartbeat paths to the members that are there.
+    pub paths: PathView,
 }
 
 impl Finder {
@@ -86,7 +91,7 @@ pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
     let weak = state.topology.gateway_bridges.values().filter_map(|gateway| {
         let stopped = waiting.iter().filter(|waiting| waiting.gateway == gateway.name);
         let stopped: VlanSet = stopped.flat_map(|waiting| waiting.vids.iter()).collect();
-        let points = points((state, view), gateway, &missing.silent, &stopped);
+        let points = points((state, view), gateway, missing, &stopped);
         let words: Vec<String> = points.iter().map(in_words).collect();
         (!words.is_empty()).then(|| (gateway.name.clone(), words.join("; ")))
     });
@@ -121,7 +126,7 @@ fn in_words((what, vids): (&String, &VlanSet)) -> String {
 fn points(
     (state, view): (&Replicated, &View),
     gateway: &GatewayBridge,
-    silent: &[Name],
+    missing: &Missing,
     stopped: &VlanSet,
 ) -> Points {
     let place = |assignments: &Assignments| {
@@ -132,9 +137,11 @@ fn points(
     let is_there = |host: &Name| {
         let seen = state.members.by_name(host).and_then(|member| view.get(&member.id));
         let lost = seen.zip(place).is_some_and(|(seen, place)| seen.unusable.contains(&place));
-        !silent.contains(host) && !lost
+        !missing.silent.contains(host) && !lost
     };
-    let few = too_few_arbiters(state, view);
+    let network = networks::shared(state, view, &missing.paths).map(str::to_owned);
+    let few = too_few_arbiters(state, view).into_iter().chain(network);
+    let few = few.reduce(|arbiters, network| format!("{arbiters}, or if {network}"));
     let mut points: BTreeMap<String, BTreeSet<_>> = BTreeMap::new();
     for (vid, ways) in state.ways(gateway, is_there) {
         let hosts: BTreeSet<&Name> = ways.iter().map(|way| &way.host).collect();
@@ -280,6 +287,34 @@ vlanLinks:
             "VLANs 10,20 stop if host gw-1 or its trunk t1 fails",
             "a drained host is no second way"
         );
+    }
+
+    #[test]
+    fn a_network_that_all_heartbeats_share_is_named() {
+        use crate::paths::Health::{Lost, Up};
+        use crate::paths::Path::{Cluster, Underlay};
+
+        let hosts = "[{name: gw-1, vtep: 192.0.2.1}, {name: gw-2, vtep: 192.0.2.2}]
+tunnelZones: [{name: dc, kind: vxlan, hosts: [gw-1, gw-2]}]";
+        let text = SITE.replace("[{name: gw-1}, {name: gw-2}]", hosts);
+        let zoned =
+            Replicated { topology: Arc::new(site::parse("site.yaml", &text).unwrap()), ..state() };
+        let [first, second] = [1, 2].map(|network| Cluster(([10, network, 0, 1], 7400).into()));
+        let cases = [
+            (&zoned, vec![(first, Up), (Underlay, Up)], None),
+            (&zoned, vec![(first, Up), (Underlay, Lost)], Some("management")),
+            (&zoned, vec![(first, Lost), (Underlay, Up)], Some("underlay")),
+            (&zoned, vec![(first, Up), (second, Up), (Underlay, Lost)], None),
+            (&state(), vec![(first, Up)], Some("management")),
+        ];
+        for (state, paths, network) in cases {
+            let both = |&(path, health)| [2, 3].map(|id| ((NodeId(id), path), health));
+            let missing =
+                Missing { paths: paths.iter().flat_map(both).collect(), ..Missing::default() };
+            let (_, words) = of(state, &view(&[1, 2, 3]), &missing).weak.remove(0);
+            let named = words.split_once("VLAN 10 stops if the ");
+            assert_eq!(named.and_then(|(_, rest)| rest.split(' ').next()), network, "{words}");
+        }
     }
 
     #[test]

@@ -139,6 +139,20 @@ impl Timing {
     pub const PROBE_OVERRUN: Duration = ms(1000);
     /// Trunk probes: a withdrawal doubles the hold-down of the next one for this long.
     pub const PROBE_RECORD: Duration = ms(600_000);
+    /// A member without a Raft leader for this long is detached. An election takes less.
+    pub const LEADERLESS: Duration = ms(1000);
+    /// The longest interval between two repeats of a failure notice.
+    pub const NOTICE_REPEAT: Duration = ms(1000);
+
+    /// The silence after which proposers no longer rely on a heartbeat path.
+    pub fn path_silent(&self) -> Duration {
+        self.interval * 3
+    }
+
+    /// The silence after which a heartbeat path is reported as lost.
+    pub fn path_lost(&self) -> Duration {
+        self.steady + ms(2000)
+    }
 
     /// Claims: a gateway that has sent none for this long is silent.
     pub fn claim_hold(&self) -> Duration {

@@ -274,6 +274,11 @@ conditions! {
         effect: "What that member last reported may be out of date. Without a majority of the voters, nothing can be changed.",
         remedy: "Check that the member is running and reachable. If it is gone for good and a majority is left: `sluice cluster remove NAME`.",
         details: "Every member reports once a second. The condition is raised after five seconds without a report, or after two if the member's heartbeats are missing too. A member that was removed is not reported.";
+    HeartbeatPathLost = "HEARTBEAT_PATH_LOST", Warning,
+        meaning: "Another member's heartbeats no longer arrive on one path, while they do on another.",
+        effect: "Forwarding and fail-over go on by the other path. A gateway that is heard only on the underlay may be unable to follow changes.",
+        remedy: "Repair the path that the message names. A cluster address must pass UDP, and the underlay must pass tunnel packets with VNI 0.",
+        details: "It is raised after three seconds, or longer with slow fail-over timers. The underlay is a path between gateways of release 0.3.0 or later that share a tunnel zone.";
     MemberRefuses = "MEMBER_REFUSES", Warning,
         meaning: "Another member cannot run a revision that the cluster has committed.",
         effect: "That member forwards with an older revision, and later changes do not reach its ports.",
@@ -384,9 +389,9 @@ conditions! {
         remedy: "Add a witness on a third machine: `sluice cluster token --join witness`.",
         details: "A witness forwards nothing and needs no DPDK. Without one, see `failoverWithoutWitness` in docs/ops/failover.md.";
     SingleFailure = "SINGLE_FAILURE", Info,
-        meaning: "A VLAN has a single point of failure: the loss of one host, one trunk or one arbiter would stop it.",
+        meaning: "A VLAN has a single point of failure: the loss of one host, one trunk, one arbiter or one network of the heartbeats would stop it.",
         effect: "None yet.",
-        remedy: "Give these VLANs a trunk on another gateway, or bring back what is missing or drained.",
+        remedy: "Give these VLANs a trunk on another gateway, or bring back what is missing or drained. For a second heartbeat path, put the gateways into one tunnel zone.",
         details: "The message names the VLANs and the failure. A host that is drained or silent, or whose trunk is down, does not count as a second path. The condition is not raised in a cluster with only one gateway.";
     Drained = "DRAINED", Info,
         meaning: "An operator has drained a host, so it forwards no VLANs.",

@@ -18,6 +18,7 @@ use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::membership::registration::author;
 use super::state::Shared;
+use super::underlay::Underlay;
 use crate::leases::{Leases, Order};
 
 /// How often the releases of the members are compared.
@@ -35,7 +36,9 @@ pub(super) async fn run(shared: Arc<Shared>, node: Node, me: Identity, leases: L
     review.set_missed_tick_behavior(MissedTickBehavior::Delay);
     let (coordinator, started) = (Coordinator::new(me.node), Instant::now());
     let (proposal, told) = (JoinSet::new(), Told::default());
-    let mut driver = Driver { coordinator, started, shared, node, me, leases, proposal, told };
+    let underlay = Underlay::new(Arc::clone(&shared), leases.clone(), me.node);
+    let mut driver =
+        Driver { coordinator, started, shared, node, me, leases, underlay, proposal, told };
     loop {
         let failure = async {
             match &failures {
@@ -60,6 +63,7 @@ pub(super) async fn run(shared: Arc<Shared>, node: Node, me: Identity, leases: L
         let state = states.borrow_and_update().clone();
         driver.tell_addresses(&state).await;
         driver.follow(&state);
+        driver.underlay.follow(&state);
         let overview = driver.leases.overview();
         driver.share_failures(&overview);
         if driver.told.has_begun {
@@ -86,6 +90,7 @@ struct Driver {
     node: Node,
     me: Identity,
     leases: Leases,
+    underlay: Underlay,
     /// A task of its own: a dead leader may not answer for seconds, and that is when failures have to be shared.
     proposal: JoinSet<()>,
     told: Told,
@@ -188,6 +193,7 @@ impl Driver {
     fn share_failures(&mut self, overview: &Overview) {
         let failed = if self.told.has_begun {
             self.shared.tell_failed(overview.committed, &overview.failed);
+            self.underlay.notify(overview);
             overview.failed.clone()
         } else {
             let generation = self.coordinator.generation();
@@ -195,7 +201,7 @@ impl Driver {
                 self.told.failed.members.clear();
             }
             let by_others =
-                |generation| self.shared.failed_by_others(generation, &self.told.failed);
+                |generation| self.underlay.failed_by_others(generation, &self.told.failed);
             generation.map_or_else(Failed::default, by_others)
         };
         if failed == self.told.failed {

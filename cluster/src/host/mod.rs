@@ -28,6 +28,7 @@ mod runtime;
 mod state;
 #[cfg(test)]
 mod tests;
+mod underlay;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;

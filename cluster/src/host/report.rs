@@ -7,6 +7,7 @@ use bridge_model::assignment::Generation;
 use bridge_model::replicated::{LogVersion, NodeId, Replicated};
 use bridge_model::types::{Name, Revision};
 use failover::member::Failed;
+use failover::paths::notice::Secret;
 use proto::{cluster, v1};
 
 /// A member that says nothing for so long may be gone: its stations are looked for everywhere again.
@@ -27,6 +28,8 @@ pub struct Report {
     pub applied: u64,
     /// The epoch of the rights to forward, and what has failed in it.
     pub failed: (Generation, Failed),
+    /// The key of its failure notices, if it is a gateway. The cluster fills this in.
+    pub notice_secret: Option<Secret>,
     /// How many VLAN links it forwards of those that another host could; `None`: it forwards nothing ever.
     pub forwarded: Option<u32>,
     /// What it has taken over lately, newest first.
@@ -66,6 +69,11 @@ impl From<Report> for cluster::Report {
             epoch: report.failed.0.0,
             fallen: report.failed.1.members.iter().map(|member| member.0).collect(),
             lost_trunks: report.failed.1.trunks.iter().map(lost_to_wire).collect(),
+            notice_secret: report
+                .notice_secret
+                .map(|secret| secret.0.to_vec())
+                .unwrap_or_default()
+                .into(),
             forwarded_vlans: report.forwarded,
             takeovers: report.takeovers,
             findings: report.findings.map(|worst| cluster::Findings { worst }),
@@ -94,6 +102,7 @@ impl From<cluster::Report> for Report {
             refused,
             applied: report.applied,
             failed: (Generation(report.epoch), failed),
+            notice_secret: report.notice_secret[..].try_into().ok().map(Secret),
             forwarded: report.forwarded_vlans,
             takeovers: report.takeovers,
             findings: report.findings.map(|findings| findings.worst),
@@ -121,6 +130,7 @@ mod tests {
                     trunks: [(NodeId(4), 0), (NodeId(7), 2)].into(),
                 },
             ),
+            notice_secret: Some(Secret([5; 32])),
             forwarded: Some(0),
             takeovers: vec![v1::Takeover { from: "gw-b".into(), ..Default::default() }],
             findings: Some(vec![v1::Condition::default()]),

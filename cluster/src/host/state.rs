@@ -15,6 +15,7 @@ use cluster_raft::node::{NearlyFull, Node, NodeStatus};
 use cluster_raft::store::Identity;
 use cluster_security::reload::Material;
 use failover::member::Failed;
+use failover::paths::notice::Secret;
 use parking_lot::Mutex;
 use proto::cluster::Roster;
 use proto::failure::Failure;
@@ -67,6 +68,8 @@ pub(crate) struct Shared {
     report: Mutex<Report>,
     /// See [`Report::failed`].
     failed: Mutex<(Generation, Failed)>,
+    /// See [`Report::notice_secret`]. Set when this member first acts as a gateway.
+    pub(crate) notice_secret: OnceLock<Secret>,
     /// Changes with each report.
     pub(crate) heard: watch::Sender<u64>,
 }
@@ -110,6 +113,7 @@ impl Shared {
             contacts: watch::Sender::new(()),
             mac_effects: watch::Sender::new(0),
             failed: Mutex::default(),
+            notice_secret: OnceLock::new(),
             report: Mutex::new(Report { version: options.version.clone(), ..Report::default() }),
             heard: watch::Sender::new(0),
             options,
@@ -366,6 +370,7 @@ impl Shared {
             report.applied = applied.unwrap_or(report.applied);
         }
         report.failed = self.failed.lock().clone();
+        report.notice_secret = self.notice_secret.get().copied();
         report.log_version = LogVersion::NEWEST;
         report
     }

@@ -1,4 +1,4 @@
-//! The heartbeat thread: drives [`failover::member::Member`] with a UDP socket and a clock.
+//! The heartbeat thread: drives [`failover::member::Member`] with a UDP socket, the underlay and a clock.
 //!
 //! It must wait for nothing but the socket and the time: not for the store, the data plane, or a lock that is held for
 //! long.
@@ -7,7 +7,7 @@ mod bell;
 mod thread;
 
 use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -17,6 +17,7 @@ use bridge_model::replicated::NodeId;
 use failover::claims::Received;
 use failover::heartbeat::Format;
 use failover::member::{self, Member, Overview, Report};
+use failover::paths::notice;
 use failover::probing;
 use failover::switchover::digest::FrameDigest;
 use parking_lot::Mutex;
@@ -24,6 +25,9 @@ use parking_lot::Mutex;
 use crate::inbox::Inbox;
 use bell::Bell;
 pub(crate) use bell::Ear;
+
+/// Maximum number of host messages that wait for a reader.
+const MAX_WAITING: usize = 512;
 
 /// Time since the process started, by the monotonic clock.
 pub type Monotonic = Arc<dyn Fn() -> Duration + Send + Sync>;
@@ -44,6 +48,9 @@ pub trait DataPlane: Send {
 
     /// Takes what a trunk of another host says of the trunk probes.
     fn deliver_trunk_report(&mut self, report: probing::Report);
+
+    /// Sends a host message over the underlay.
+    fn send_underlay(&mut self, to: IpAddr, payload: Vec<u8>);
 }
 
 /// What the thread is told.
@@ -63,6 +70,10 @@ pub enum Order {
     Rekey(Box<ClusterKey>),
     /// Where the other members are.
     Addresses(BTreeMap<NodeId, SocketAddr>),
+    /// The gateways that are also reached over the underlay.
+    UnderlayAddresses(BTreeMap<NodeId, IpAddr>),
+    /// Send these hosts a sealed failure notice over the underlay.
+    Notify(Vec<IpAddr>, Vec<u8>),
     /// The newest heartbeat format that every member reads.
     Format(Format),
     /// Send this member a report of trunk probes.
@@ -86,10 +97,14 @@ pub struct Leases(Arc<Desk>);
 /// What is between the thread and the others.
 struct Desk {
     orders: Inbox<Order>,
-    /// Rung for each order.
+    /// Host messages for the thread.
+    messages: Inbox<Vec<u8>>,
+    /// Failure notices for the coordinator.
+    notices: Inbox<Vec<u8>>,
+    /// Rung for each order and message.
     ordered: Bell,
     overview: Mutex<Arc<Overview>>,
-    /// Rung when the overview tells of other failures than before.
+    /// Rung when the overview tells of other failures than before, and for each notice.
     failed: Bell,
 }
 
@@ -108,7 +123,8 @@ impl Leases {
     pub fn start(listen: SocketAddr, clock: Monotonic, witness: bool) -> std::io::Result<Self> {
         let (ordered, failed) = (Bell::new()?, Bell::new()?);
         let (orders, overview) = (Inbox::default(), Mutex::default());
-        let desk = Arc::new(Desk { orders, ordered, overview, failed });
+        let (messages, notices) = (Inbox::default(), Inbox::default());
+        let desk = Arc::new(Desk { orders, messages, notices, ordered, overview, failed });
         let member = if witness { Member::witness() } else { Member::default() };
         let thread = thread::Thread::new(member, listen, clock, Arc::clone(&desk));
         std::thread::Builder::new().name("sluice-lease".to_owned()).spawn(move || thread.run())?;
@@ -119,6 +135,23 @@ impl Leases {
     pub fn tell(&self, order: Order) {
         self.0.orders.put(order);
         self.0.ordered.ring();
+    }
+
+    /// Takes a host message from the underlay. Does not wait.
+    pub fn receive_underlay(&self, payload: &[u8]) {
+        let Desk { messages, ordered, notices, failed, .. } = &*self.0;
+        let (inbox, bell) = if payload.starts_with(&notice::HEAD) {
+            (notices, failed)
+        } else {
+            (messages, ordered)
+        };
+        inbox.offer(payload.to_vec(), MAX_WAITING);
+        bell.ring();
+    }
+
+    /// The unverified failure notices that have arrived since the last call.
+    pub(crate) fn take_notices(&self) -> Vec<Vec<u8>> {
+        self.0.notices.take()
     }
 
     /// Hears when other members or trunks have failed than before, or are back. There is one listener, on a runtime.

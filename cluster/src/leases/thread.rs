@@ -1,7 +1,7 @@
 //! The loop of the heartbeat thread: packets, orders, time.
 
 use std::collections::BTreeMap;
-use std::net::{SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -11,6 +11,7 @@ use bridge_model::replicated::NodeId;
 use failover::claims::Claim;
 use failover::heartbeat::{Format, Heartbeat, MAX_LEN};
 use failover::member::{self, Action, Event, Member, Overview};
+use failover::paths::{Duplicates, Path};
 use failover::probing;
 use failover::switchover::digest;
 use nix::poll::{PollFd, PollFlags, ppoll};
@@ -39,6 +40,8 @@ pub(super) struct Thread {
     data_plane: Option<Box<dyn DataPlane>>,
     key: Option<ClusterKey>,
     addresses: BTreeMap<NodeId, SocketAddr>,
+    underlay: BTreeMap<NodeId, IpAddr>,
+    duplicates: Duplicates,
     /// The newest that every member reads.
     format: Format,
     /// It was logged that this format cannot carry everything.
@@ -77,6 +80,8 @@ impl Thread {
             data_plane: None,
             key: None,
             addresses: BTreeMap::new(),
+            underlay: BTreeMap::new(),
+            duplicates: Duplicates::default(),
             format: Format::V2,
             has_warned: false,
             overview: None,
@@ -150,31 +155,47 @@ impl Thread {
         let mut heartbeats = Vec::new();
         let mut buffer = [0; MAX_LEN];
         for _ in 0..BATCH {
-            let Some((socket, key)) = self.socket.as_ref().zip(self.key.as_ref()) else { break };
+            let Some(socket) = &self.socket else { break };
             let Ok((len, from)) = socket.recv_from(&mut buffer) else { break };
             let bytes = buffer.get(..len).unwrap_or_default();
-            if let Some(frames) = digest::open(bytes, key) {
-                self.handle(now, Event::Digests(frames));
-                continue;
-            }
-            if let Some(report) = probing::Report::open(bytes, key) {
-                if let Some(data_plane) = &mut self.data_plane {
-                    data_plane.deliver_trunk_report(report);
-                }
-                continue;
-            }
-            if let Some(claim) = Claim::open(bytes, Some(key)).filter(|claim| claim.is_authentic) {
-                if let Some(data_plane) = &mut self.data_plane {
-                    data_plane.deliver_claim(claim);
-                }
-                continue;
-            }
-            match Heartbeat::open(bytes, key) {
-                Ok(heartbeat) => heartbeats.push(heartbeat),
-                Err(error) => tracing::debug!(%from, %error, "not a heartbeat of this cluster"),
-            }
+            heartbeats.extend(self.take_packet(now, Path::Cluster(from), bytes));
+        }
+        for message in self.desk.messages.take() {
+            heartbeats.extend(self.take_packet(now, Path::Underlay, &message));
         }
         heartbeats
+    }
+
+    /// The lease machine discards copies of heartbeats itself, by their sequence numbers.
+    fn take_packet(&mut self, now: Duration, path: Path, bytes: &[u8]) -> Option<Heartbeat> {
+        let key = self.key.as_ref()?;
+        if let Some(frames) = digest::open(bytes, key) {
+            if self.duplicates.is_first(path, bytes) {
+                self.handle(now, Event::Digests(frames));
+            }
+            return None;
+        }
+        if let Some(report) = probing::Report::open(bytes, key) {
+            if self.duplicates.is_first(path, bytes) {
+                self.data_plane.as_mut()?.deliver_trunk_report(report);
+            }
+            return None;
+        }
+        if let Some(claim) = Claim::open(bytes, Some(key)).filter(|claim| claim.is_authentic) {
+            self.data_plane.as_mut()?.deliver_claim(claim);
+            return None;
+        }
+        let heartbeat = Heartbeat::open(bytes, key)
+            .inspect_err(|error| tracing::debug!(%path, %error, "not a heartbeat of this cluster"))
+            .ok()?;
+        self.handle(now, Event::Heard(heartbeat.from, path));
+        Some(heartbeat)
+    }
+
+    fn tell_paths(&mut self, now: Duration) {
+        let cluster = self.addresses.iter().map(|(id, address)| (*id, Path::Cluster(*address)));
+        let underlay = self.underlay.keys().map(|id| (*id, Path::Underlay));
+        self.handle(now, Event::Paths(cluster.chain(underlay).collect()));
     }
 
     fn follow(&mut self, now: &mut Duration, order: Order) {
@@ -192,10 +213,21 @@ impl Thread {
             Order::Addresses(addresses) => {
                 self.addresses = addresses;
                 self.handle(*now, Event::Contacts(self.addresses.keys().copied().collect()));
+                self.tell_paths(*now);
+            }
+            Order::UnderlayAddresses(addresses) => {
+                self.underlay = addresses;
+                self.tell_paths(*now);
+            }
+            Order::Notify(hosts, notice) => {
+                let Some(data_plane) = &mut self.data_plane else { return };
+                for host in hosts {
+                    data_plane.send_underlay(host, notice.clone());
+                }
             }
             Order::Format(format) => (self.format, self.has_warned) = (format, false),
             Order::TrunkReport(to, report) => self.send([to], |key| report.seal(key)),
-            Order::Claim(to, payload) => self.send([to], |_| payload),
+            Order::Claim(to, payload) => self.send_udp(to, &payload),
             Order::Member(order) => {
                 if let member::Order::Drill(gateway) = &order {
                     let gateway = gateway.as_ref().map(tracing::field::display);
@@ -231,19 +263,31 @@ impl Thread {
                  known to run a release after 0.1.0: see `sluice cluster status`"
             );
         }
-        self.send([heartbeat.to], |key| heartbeat.paged(self.format).seal(key));
+        let heartbeat = heartbeat.paged(self.format);
+        self.send([heartbeat.to], |key| heartbeat.seal(key));
     }
 
+    /// Sends a message on every path.
     fn send(
-        &self,
+        &mut self,
         to: impl IntoIterator<Item = NodeId>,
         seal: impl FnOnce(&ClusterKey) -> Vec<u8>,
     ) {
-        let Some((socket, key)) = self.socket.as_ref().zip(self.key.as_ref()) else { return };
-        let message = seal(key);
-        for address in to.into_iter().filter_map(|member| self.addresses.get(&member)) {
-            // Both protocols are made for lost packets.
-            let _ = socket.send_to(&message, address);
+        let Some(message) = self.key.as_ref().map(seal) else { return };
+        for member in to {
+            self.send_udp(member, &message);
+            if let Some((data_plane, address)) =
+                self.data_plane.as_mut().zip(self.underlay.get(&member))
+            {
+                data_plane.send_underlay(*address, message.clone());
+            }
+        }
+    }
+
+    fn send_udp(&self, to: NodeId, message: &[u8]) {
+        if let Some((socket, address)) = self.socket.as_ref().zip(self.addresses.get(&to)) {
+            // These protocols are made for lost packets.
+            let _ = socket.send_to(message, address);
         }
     }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 use bridge_model::replicated::{Member, MemberRole, Replicated};
 use bridge_model::types::Name;
 use cluster_raft::node::NodeStatus;
+use failover::paths::{Health, Path};
 
 use super::{Description, Scrape};
 use crate::host::{Cluster, SILENCE};
@@ -46,6 +47,7 @@ impl MemberMetrics {
             is_store_usable: cluster.trouble().is_none() && status.stopped.is_none(),
             members: members(cluster, &state, &status),
             heartbeat_gap_max: cluster.leases().map(|leases| leases.overview().held_up_max),
+            heartbeat_paths: heartbeat_paths(cluster, &state),
             certificates: certificates(cluster),
             status,
         }
@@ -67,6 +69,7 @@ struct Sample {
     status: NodeStatus,
     members: Vec<MemberSample>,
     heartbeat_gap_max: Option<Duration>,
+    heartbeat_paths: Vec<(Name, Path, Health)>,
     /// By usage.
     certificates: BTreeMap<String, Certificate>,
 }
@@ -122,6 +125,12 @@ fn members(cluster: &Cluster, state: &Replicated, status: &NodeStatus) -> Vec<Me
         })
     };
     state.members.iter().filter_map(sample).collect()
+}
+
+fn heartbeat_paths(cluster: &Cluster, state: &Replicated) -> Vec<(Name, Path, Health)> {
+    let paths = cluster.leases().into_iter().flat_map(|leases| leases.overview().paths.clone());
+    let named = |((id, path), health)| Some((state.members.get(id)?.name.clone(), path, health));
+    paths.filter_map(named).collect()
 }
 
 fn certificates(cluster: &Cluster) -> BTreeMap<String, Certificate> {
@@ -238,6 +247,16 @@ const FAMILIES: &[Family] = &[
         &[],
         "The longest pause of this member's heartbeat thread since it started. Absent on a standalone host.",
         |sample, out| sample.heartbeat_gap_max.map_or(Ok(()), |gap| out.seconds(&[], gap)),
+    ),
+    Family::gauge(
+        "sluice_heartbeat_path_up",
+        &["member", "path"],
+        "0 if the member's heartbeats arrive on other paths only. The path is `underlay` or a cluster address. Absent for a member that is not heard at all.",
+        |sample, out| {
+            sample.heartbeat_paths.iter().try_for_each(|(member, path, health)| {
+                out.flag(&[member.as_str(), path.to_string().as_str()], *health == Health::Up)
+            })
+        },
     ),
     Family::gauge(
         "sluice_certificate_expiry_timestamp_seconds",

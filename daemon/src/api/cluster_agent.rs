@@ -20,6 +20,8 @@ use cluster::api::MemberRefusal;
 use cluster::host::{Cluster, Heard, HeartbeatKey, Report, SILENCE, stranded};
 use failover::claims::Setting;
 use failover::gateway::Event;
+use failover::member::Overview;
+use failover::paths::{Health, Path, PathView};
 use failover::spof::{Finder, Missing};
 use proto::v1::ErrorReason;
 use protocols::lacp::{Data, Hold};
@@ -144,6 +146,17 @@ fn probe_envelope(state: &Replicated, reports: &BTreeMap<Name, Heard>) -> Envelo
     let mut hosts = state.topology.hosts.keys().filter_map(|host| reports.get(host));
     let has_old = hosts.any(|heard| heard.report.log_version < LogVersion::V2);
     if has_old { Envelope::Legacy } else { Envelope::Quiet }
+}
+
+/// The lost heartbeat paths, by member.
+fn lost_paths(state: &Replicated, paths: &PathView) -> Vec<(Name, Vec<Path>)> {
+    let mut lost: BTreeMap<Name, Vec<Path>> = BTreeMap::new();
+    for ((id, path), _) in paths.iter().filter(|(_, health)| **health == Health::Lost) {
+        if let Some(member) = state.members.get(*id) {
+            lost.entry(member.name.clone()).or_default().push(*path);
+        }
+    }
+    lost.into_iter().collect()
 }
 
 /// Who is kept from forwarding, by whom, and for how long so far.
@@ -406,7 +419,8 @@ impl Agent {
         // Pulses go another way than reports. And who takes no part in the cluster misses everybody.
         let may_miss_guards = self.cluster.trouble().is_none()
             && overview.as_ref().is_none_or(|overview| overview.lease.is_none());
-        let members = overview.map(|overview| overview.view.clone()).unwrap_or_default();
+        let Overview { view: members, paths, failed, committed, .. } =
+            overview.map(Arc::unwrap_or_clone).unwrap_or_default();
         let is_missed = |name: &Name| {
             let member = state.members.by_name(name).and_then(|member| members.get(&member.id));
             member.is_some_and(|seen| !seen.is_alive && seen.silence >= MISSED)
@@ -417,9 +431,21 @@ impl Agent {
         };
         let silent = self.members.iter().filter(is_silent);
         let silent: Vec<Name> = silent.map(|(name, _)| name.clone()).collect();
-        let gone = silent.iter().filter(|host| !self.is_tunnelled_to(host)).cloned().collect();
-        let missing =
-            Missing { silent: silent.clone(), gone, stranded: stranded(&state, &reports) };
+        let is_alive = |name: &Name| {
+            let member = state.members.by_name(name).and_then(|member| members.get(&member.id));
+            member.is_some_and(|seen| seen.is_alive)
+        };
+        let gone = silent
+            .iter()
+            .filter(|host| !self.is_tunnelled_to(host) && !is_alive(host))
+            .cloned()
+            .collect();
+        let mut stranded = stranded(&state, &reports);
+        // Heartbeats tell of failed trunks while no report arrives.
+        if state.assignments.as_ref().is_some_and(|known| known.generation() == committed) {
+            stranded.extend(failed.trunks);
+        }
+        let missing = Missing { silent: silent.clone(), gone, stranded, paths };
         let found = self.weakness.look(&state, &members, &missing);
         self.unleased =
             self.is_unleased(&state).then(|| self.unleased.unwrap_or(self.shared.now()));
@@ -430,6 +456,7 @@ impl Agent {
             trouble: self.cluster.trouble(),
             rotation: state.rotation_progress(),
             silent,
+            lost_paths: lost_paths(&state, &missing.paths),
             probe_envelope: probe_envelope(&state, &reports),
             refusals: MemberRefusal::of_others(&state, &reports),
             slack: self.leases.timing().slack,

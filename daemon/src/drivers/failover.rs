@@ -217,7 +217,9 @@ impl Keeper {
         if Claim::is_in(payload) {
             return self.claims.take_payload(Source::Underlay(from), payload);
         }
-        tracing::trace!(%from, len = payload.len(), "host message of an unknown kind");
+        if let Some((heartbeats, _)) = self.threads.get() {
+            heartbeats.receive_underlay(payload);
+        }
     }
 
     /// A time in ticks of the workers' clock, rounded down.
@@ -275,6 +277,10 @@ impl DataPlane for Reports {
 
     fn deliver_trunk_report(&mut self, report: probing::Report) {
         self.keeper.trunk_reports.put(report);
+    }
+
+    fn send_underlay(&mut self, to: IpAddr, payload: Vec<u8>) {
+        self.keeper.send_underlay(to, payload);
     }
 }
 

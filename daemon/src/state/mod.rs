@@ -149,6 +149,8 @@ pub struct ClusterView {
     pub rotation: Option<RotationProgress>,
     /// Members that were not heard for a while.
     pub silent: Vec<Name>,
+    /// The heartbeat paths that are lost, of members that are heard on others.
+    pub lost_paths: Vec<(Name, Vec<failover::paths::Path>)>,
     /// What probes have to be sent in, so that every host reads them.
     pub probe_envelope: wire::probe::Envelope,
     /// Other members that cannot run a revision.

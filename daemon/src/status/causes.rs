@@ -11,6 +11,7 @@ use std::net::IpAddr;
 use bridge_model::compile::{Note, PeerTable};
 use bridge_model::topology::{Host, Kind, ObjectRef, UnderlayLink};
 use bridge_model::types::Name;
+use failover::paths::Path;
 use protocols::lacp::{Hold, WhyNot};
 
 use super::lags::LeftOut;
@@ -40,6 +41,7 @@ pub(super) fn fold(conditions: &mut [Condition], facts: Facts<'_>) {
     blame.underlay_links();
     blame.majority();
     blame.tunnels();
+    blame.heartbeat_paths();
     blame.lags();
     blame.ports();
     blame.vlans();
@@ -182,6 +184,18 @@ impl<'a> Blame<'a> {
         self.explain(Reason::LeaseLost, HOST, cut_off);
         for member in &self.facts.cluster.silent {
             self.explain(Reason::MemberSilent, &format!("members/{member}"), minority.clone());
+        }
+    }
+
+    fn heartbeat_paths(&mut self) {
+        for (member, paths) in &self.facts.cluster.lost_paths {
+            let cause = if paths.contains(&Path::Underlay) {
+                let mut peers = self.facts.site.tables.underlay.peers.iter();
+                peers.find(|peer| peer.name == *member).and_then(|peer| self.tunnel(peer))
+            } else {
+                self.silent(member)
+            };
+            self.explain(Reason::HeartbeatPathLost, &format!("members/{member}"), cause);
         }
     }
 

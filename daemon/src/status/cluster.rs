@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bridge_model::types::Name;
 use cluster::security::expiry::Expiry;
+use failover::paths::Path;
 
 use super::HOST;
 use crate::state::conditions::{Condition, Reason};
@@ -81,6 +82,9 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
             format!("it does not answer{tunnel}"),
         );
     }
+    for (member, paths) in &view.lost_paths {
+        add(Reason::HeartbeatPathLost, &format!("members/{member}"), paths_lost(paths));
+    }
     for refusal in &view.refusals {
         let message = format!("it cannot run revision {}: {}", refusal.revision, refusal.why);
         add(Reason::MemberRefuses, &format!("members/{}", refusal.member), message);
@@ -101,6 +105,15 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         );
         add(Reason::OnTrial, HOST, message);
     }
+}
+
+fn paths_lost(paths: &[Path]) -> String {
+    let in_words = |path: &Path| match path {
+        Path::Cluster(address) => format!("from its cluster address {address}"),
+        Path::Underlay => "over the underlay".to_owned(),
+    };
+    let paths: Vec<String> = paths.iter().map(in_words).collect();
+    format!("its heartbeats do not arrive {}", paths.join(" or "))
 }
 
 fn lease_lost(view: &ClusterView) -> String {
@@ -159,6 +172,7 @@ mod tests {
             probe_envelope: wire::probe::Envelope::Quiet,
             rotation: Some(RotationProgress { phase: RotationPhase::Reissue, waiting: Vec::new() }),
             silent: vec!["gw-b".parse().unwrap()],
+            lost_paths: vec![("gw-c".parse().unwrap(), vec![Path::Underlay])],
             refusals: vec![::cluster::api::MemberRefusal {
                 member: "gw-c".parse().unwrap(),
                 revision: Revision(7),
@@ -193,6 +207,7 @@ mod tests {
             ("DRAINED", "hosts/gw-b"),
             ("CERTIFICATE_EXPIRING", "certificates/peer-ca"),
             ("MEMBER_SILENT", "members/gw-b"),
+            ("HEARTBEAT_PATH_LOST", "members/gw-c"),
             ("MEMBER_REFUSES", "members/gw-c"),
             ("API_UNSERVED", "host"),
             ("CA_ROTATION", "host"),

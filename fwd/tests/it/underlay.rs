@@ -12,6 +12,7 @@ use fwd::counters::{Owner, PortSnapshot, Traffic};
 use fwd::mac::Isa;
 use fwd::{BURST, ProtocolEvent};
 use wire::ethernet;
+use wire::host_message::{self, Carrier};
 use wire::ip::{self, Datagram};
 use wire::neighbor::Arp;
 use wire::tunnel::{Mark, gre_header, vxlan_header};
@@ -136,6 +137,25 @@ fn link(bench: &Bench) -> PortSnapshot {
 
 fn drops(port: &PortSnapshot, reason: DropReason) -> u64 {
     port.drops[reason.index()]
+}
+
+#[test]
+fn u7_a_host_message_is_consumed_from_any_underlay_address_and_from_no_bridge() {
+    for carrier in [Carrier::Vxlan(4789), Carrier::Gre] {
+        for from in ["192.0.2.2", "192.0.2.3", "192.0.2.99"] {
+            let mut bench = bench();
+            let packet =
+                host_message::build((address(from), address("192.0.2.1")), carrier, &[1; 99])
+                    .unwrap();
+            let message =
+                ethernet::build(bench.underlay.links[0].mac, ROUTER, &[], 0x0800, &packet);
+            let tunnelled = wrapped(&bench, "192.0.2.2", Wrapping::Vxlan, 5001, &message);
+            assert!(!bench.frame(NOW, UP, &tunnelled).sent.is_empty());
+            assert!(!bench.frame(NOW, A2, &message).sent.is_empty());
+            assert!(bench.frame(NOW, UP, &message).sent.is_empty());
+            assert_eq!(link(&bench).consumed[PuntReason::HostMessage.index()], 1);
+        }
+    }
 }
 
 #[test]

@@ -17,6 +17,7 @@ from . import (aggregation, badinput, cluster, cluster_access, cluster_links, cl
                guide, interfaces, lengths, loops, members, overlay_bfd, overlay_foreign, overlay_matrix, overlay_moves,
                overlay_mtu, overlay_refused, overlay_transfer, overlay_trunks, overlay_underlay,
                overlay_wire, redundancy_bundled, redundancy_dpdk, redundancy_guard, redundancy_hostile, redundancy_joined,
+               redundancy_paths,
                redundancy_figures, redundancy_last, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_replaced,
                redundancy_ring, redundancy_shared, reserved, scale, tags, taps, upgrade)
 
@@ -24,7 +25,7 @@ PARTS = {module.__name__.rpartition(".")[2]: module for module in (
     tags, reserved, loops, aggregation, taps, lengths, scale, badinput, crash, overlay_wire, overlay_refused,
     overlay_moves, overlay_foreign, overlay_mtu, overlay_underlay, overlay_bfd, overlay_trunks,
     overlay_transfer, overlay_matrix, members, cluster, cluster_macs, cluster_reuse, cluster_trouble, cluster_access, guide,
-    cluster_links, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_bundled, redundancy_ring,
+    cluster_links, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_bundled, redundancy_ring, redundancy_paths,
     redundancy_figures, redundancy_shared, redundancy_joined, redundancy_replaced, redundancy_guard, redundancy_dpdk, redundancy_hostile,
     redundancy_last, upgrade, interfaces)}
 # These start first, so that no long part is left to run alone at the end.
@@ -69,7 +70,7 @@ FABRIC = {
 BENCH = ("redundancy_changes", "evpn_scale")
 PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE, *FABRIC, *BENCH)}
 # These keep half a CPU or more busy once their streams run.
-HEAVY = (*SLOWEST, "redundancy_many", "redundancy_last", "redundancy_guard", "cluster_links", *FABRIC)
+HEAVY = (*SLOWEST, "redundancy_many", "redundancy_last", "redundancy_guard", "redundancy_paths", "cluster_links", *FABRIC)
 # Only when they are named.
 LONG = ("overlay_matrix", "members", "redundancy_shared", "upgrade", *BRIDGE, *OPERATE, *FABRIC, *BENCH)
 

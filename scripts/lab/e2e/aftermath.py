@@ -51,7 +51,7 @@ def _missed(report, pair):
             machine.send(numbered.frame(station, 0))
         wait_until(lambda: numbered.address(UNWANTED) in pair.gateways[name].cli("fdb", "show").stdout, 10)
         learning("off")
-        heal = pair.cut(old)
+        heal = pair.partition(old)
         report.check(f"case 67: {name} takes over and announces a silent station",
                      trunk.recorder.wait(_announces(SILENT), 10))
         learning("on")
@@ -100,7 +100,7 @@ def _guest(report, pair):
     """A gateway that is cut off from the cluster has its tunnels and its guests still, and its trunk's link is up."""
     with _own_guest(pair) as (name, asked, answers):
         before = answers(0) and asked(0)
-        heal = pair.cut(name)
+        heal = pair.partition(name)
         pair.gateways[name].wait_reason("LEASE_LOST")
         report.check(f"{name} is cut off from the cluster: the segment reaches its silent guest", before and asked(1))
         report.check("and the guest the segment", answers(1))

@@ -26,6 +26,8 @@ COMPUTE = "cn-1"
 WITNESS = "w-1"
 VID, VNI = 100, 5001
 FABRIC_MTU = 1600
+# Classic BPF for tc: drop VXLAN over IPv4 with the VNI and mark of a host message.
+_DROP_HOST_MESSAGES = "6,40 0 0 36,21 0 3 4789,32 0 0 46,21 0 1 255,6 0 0 2,6 0 0 0"
 UP, DOWN = "overlay to segment", "segment to overlay"
 UP_ONE, DOWN_ONE = "machine to server", "server to machine"  # known to each other
 
@@ -243,6 +245,19 @@ class Pair:
         """Off the cluster's network, both ways."""
         self.management.cut(name)
         return lambda: self.management.heal(name)
+
+    def drop_host_messages(self, name):
+        """No heartbeats on its underlay, while its tunnels work."""
+        tc = ("tc", "-n", self.fabric.space)
+        run(*tc, "qdisc", "add", "dev", name, "clsact")
+        for way in ("ingress", "egress"):
+            run(*tc, "filter", "add", "dev", name, way, "bpf", "direct-action", "bytecode", _DROP_HOST_MESSAGES)
+        return lambda: run(*tc, "qdisc", "del", "dev", name, "clsact")
+
+    def partition(self, name, fault=cut):
+        """A fault of its management network while the underlay is no second path, so that it loses its lease."""
+        mend, heal = self.drop_host_messages(name), fault(self, name)
+        return lambda: (heal(), mend())
 
     def mute(self, name):
         """Off the cluster's network: it hears and is not heard."""

@@ -71,7 +71,7 @@ def _joined(report, joined):
     report.check("the streams are steady again", joined.settle())
 
     name, ways = joined.holder(), tree.ways()
-    fault = play(joined, lambda: joined.cut(name))
+    fault = play(joined, lambda: joined.partition(name))
     _judge(report, f"{name}, which joins them, is cut off from the cluster", fault)
     across = [part[ACROSS] for part in (fault.during, fault.after)]
     # A worker drops what it holds when its lease ends (rule L2), be it on its way from trunk to trunk.

@@ -18,9 +18,9 @@ from .redundancy_mlag import Bond
 ALL = os.environ.get("SLUICE_LAB_PAIRS") == "all"
 _MODES = {"lease": Pair, "mlag": Bond, "stp-transparent": Joined}
 _LASTING = {"is dead": Pair.kill, "has no trunk": Pair.unplug, "is drained": Pair.drain,
-            "is cut off from the cluster": Pair.cut, "has no underlay": Pair.isolate}
+            "is cut off from the cluster": Pair.partition, "has no underlay": Pair.isolate}
 _PASSING = {"loses its trunk": Pair.unplug, "stands still": lambda pair, name: pair.pause(name, 0.3 + LEASE_SECONDS), "is killed": Pair.kill,
-            "is cut off from the cluster": Pair.cut, "loses its underlay": Pair.isolate}
+            "is cut off from the cluster": Pair.partition, "loses its underlay": Pair.isolate}
 _PATIENCE = 30  # seconds: for a start, an election, and a spanning tree's change of mind
 
 

@@ -287,9 +287,9 @@ def _named(report, pair, first=None):
     for what, cause in (
             ("kill -9 and a start", pair.kill),
             ("no carrier on the trunk", pair.unplug),
-            ("cut off from the cluster", pair.cut),
-            ("not heard by the cluster", pair.mute),
-            ("does not hear the cluster", pair.deafen),
+            ("cut off from the cluster", pair.partition),
+            ("not heard by the cluster", lambda name: pair.partition(name, Pair.mute)),
+            ("does not hear the cluster", lambda name: pair.partition(name, Pair.deafen)),
             ("frozen for 0.2 s", lambda name: pair.pause(name, 0.2)),
             ("frozen for 1 s", lambda name: pair.pause(name, 1.0)),
             ("stopped and started", pair.stop))[:first]:
@@ -352,7 +352,7 @@ def random_faults(report, pair, count, seed):
     report.title(f"{count} random faults, seed {seed}")
     draw, faults = random.Random(seed), {}
     kinds = {"cut": pair.cut, "mute": pair.mute, "deafen": pair.deafen, "kill": pair.kill,
-             "stop": pair.stop, "unplug": pair.unplug,
+             "stop": pair.stop, "unplug": pair.unplug, "partition": pair.partition,
              # From what a lease bears to several times its length, there and back.
              "delay": lambda name: pair.delay(name, draw.uniform(0.002, 0.04)),
              "pause": lambda name: pair.pause(name, draw.uniform(0.01, 1.0))}
@@ -362,7 +362,7 @@ def random_faults(report, pair, count, seed):
         forwards = pair.forwarder()
         other = next(name for name in GATEWAYS if name != forwards)
         target = draw.choices((forwards, other, WITNESS), (6, 2, 1))[0]
-        if target == WITNESS and kind in ("stop", "unplug", "pause"):
+        if target == WITNESS and kind in ("stop", "unplug", "pause", "partition"):
             kind = "kill"
         fault = play(pair, lambda: kinds[kind](target))
         what = f"{number}: {kind} {target}" + (", which forwards" if target == forwards else "")

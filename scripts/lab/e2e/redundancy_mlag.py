@@ -187,7 +187,7 @@ def run(report):
                     ("kill -9 and a start", bond.kill),
                     ("kill -9 of the leader", bond.kill_leader),
                     ("link down", bond.unplug),
-                    ("cut off from the cluster", bond.cut),
+                    ("cut off from the cluster", bond.partition),
                     ("frozen", bond.freeze),
                     ("stopped and started", bond.stop),
                     ("drained and called back", bond.drain)):

@@ -45,6 +45,9 @@ pub struct Wanted {
 ///
 /// Whoever forwards goes on (it is not revertive), and so does the backup that took over from one that
 /// was fenced. A part that somebody lost, or nobody has, goes to a member that has been steady for a while.
+///
+/// Any new generation ends the lease of a detached host. While one is DF or backup, the assignment therefore changes
+/// only if some VID needs that and none would be left without a forwarder.
 pub fn propose(
     present: Option<&Assignments>,
     wanted: &Wanted,
@@ -52,12 +55,21 @@ pub fn propose(
     let old = present.map(Assignments::current).cloned().unwrap_or_default();
     let members = wanted.members(&old);
     let mut segments = Segments::new();
+    let mut stake = Stake::Nothing;
+    let is_any_detached = wanted.view.values().any(PeerView::is_detached);
     for (name, candidates) in &wanted.segments {
         // Places count in the present assignment.
         let place = old.segments.keys().position(|other| other == name);
         let place = place.and_then(|place| u16::try_from(place).ok());
         let segment = Segment::new(wanted, (&old, &members), place, candidates);
         segments.insert(name.clone(), Table::new(segment.lines(old.segments.get(name)))?);
+        if is_any_detached {
+            let line = |vid| old.segments.get(name)?.line(vid);
+            stake = VlanId::all().map(|vid| segment.stake(vid, line(vid))).fold(stake, Ord::max);
+        }
+    }
+    if matches!(stake, Stake::LosesHolder | Stake::LosesLastForwarder) {
+        return Ok(None);
     }
     let next = Assignment {
         generation: old.generation.next(),
@@ -131,9 +143,22 @@ impl Wanted {
     }
 }
 
+/// What a new generation would mean for a VID. The greatest over all VIDs decides.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+enum Stake {
+    Nothing,
+    /// A working DF or backup is detached.
+    LosesHolder,
+    /// Its DF has failed or is draining, and a host that follows the log can replace it.
+    NeedsForwarder,
+    /// A detached host forwards it, and no other could.
+    LosesLastForwarder,
+}
+
 /// The trunks of a segment, each with what its host may do there.
 struct Segment<'a>(Vec<Contender<'a>>);
 
+#[expect(clippy::struct_excessive_bools, reason = "independent facts about one host")]
 struct Contender<'a> {
     candidate: &'a Candidate,
     /// Nothing has stopped it, whether it is heard here or not.
@@ -142,6 +167,15 @@ struct Contender<'a> {
     keeps: bool,
     /// It may be given a part that it has not.
     is_eligible: bool,
+    /// It would not learn of the next assignment.
+    is_detached: bool,
+}
+
+impl Contender<'_> {
+    /// It keeps its part in the next assignment.
+    const fn stays(&self) -> bool {
+        self.keeps && !self.is_detached
+    }
 }
 
 impl<'a> Segment<'a> {
@@ -171,6 +205,7 @@ impl<'a> Segment<'a> {
                 works,
                 keeps: works && !view.is_some_and(|view| view.flags.draining),
                 is_eligible: view.is_some_and(is_able),
+                is_detached: view.is_some_and(PeerView::is_detached),
             }
         };
         Self(candidates.iter().map(contender).collect())
@@ -189,16 +224,35 @@ impl<'a> Segment<'a> {
             self.carriers(vid).any(|one| one.candidate.host == host && test(one))
         };
         let designated = old_holders()
-            .find(|host| carries(*host, |one| one.keeps))
+            .find(|host| carries(*host, |one| one.stays()))
             .or_else(|| self.elect(vid, None))
             .or_else(|| old_holders().find(|host| carries(*host, |one| one.works)))
             .or_else(|| old_holders().find(|host| carries(*host, |_| true)))?;
         // The backup that there was may have been fenced, if it is back.
         let stays = |host: &NodeId| {
-            *host != designated && carries(*host, |one| one.keeps || one.is_eligible)
+            *host != designated && carries(*host, |one| one.stays() || one.is_eligible)
         };
         let backup = old_holders().find(stays).or_else(|| self.elect(vid, Some(designated)));
         Some(Line { designated, backup })
+    }
+
+    fn stake(&self, vid: VlanId, old: Option<Line>) -> Stake {
+        let carrier = |host| self.carriers(vid).find(|one| one.candidate.host == host);
+        let working =
+            || old.into_iter().flat_map(Line::holders).filter_map(carrier).filter(|one| one.works);
+        let is_leased = old.is_some_and(|line| !line.is_alone());
+        let has_successor =
+            working().any(Contender::stays) || self.carriers(vid).any(|one| one.is_eligible);
+        let has_df = old.and_then(|line| carrier(line.designated)).is_some_and(|one| one.keeps);
+        if is_leased && !has_successor && working().next().is_some_and(|one| one.is_detached) {
+            Stake::LosesLastForwarder
+        } else if !has_df && has_successor {
+            Stake::NeedsForwarder
+        } else if is_leased && working().any(|one| one.is_detached) {
+            Stake::LosesHolder
+        } else {
+            Stake::Nothing
+        }
     }
 
     fn carriers(&self, vid: VlanId) -> impl Iterator<Item = &Contender<'a>> {

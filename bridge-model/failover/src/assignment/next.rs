@@ -100,7 +100,7 @@ fn last_assignment(
     let has_part = |host: &Name| {
         let member = state.members.by_name(host).map(|member| member.id);
         let view = member.and_then(|id| wanted.view.get(&id));
-        view.is_some_and(|view| view.is_alive && !view.flags.draining)
+        view.is_some_and(|view| view.is_alive && !view.flags.detached && !view.flags.draining)
             && member.is_some_and(|id| !wanted.fenced.contains(&id))
     };
     let trunks = site.trunks.values().flat_map(|trunk| site.links_of_trunk(trunk));
@@ -116,11 +116,14 @@ fn last_assignment(
 
 /// Three arbiters, or five where there are so many: those that are, as long as they live, then whoever is
 /// steady. Nobody if there are not three that could.
+///
+/// Only gateways have the underlay as a second path, so they displace witnesses if that makes them a majority.
 fn arbiters(state: &Replicated, overview: &Overview, old: Option<&Assignment>) -> Arbiters {
     let rank = |id: NodeId| {
         let view = overview.view.get(&id);
         let was = old.is_some_and(|old| old.arbiters.contains(id));
-        match (was, view.is_some_and(|view| view.is_alive), view.is_some_and(|v| v.is_steady)) {
+        let follows_log = view.is_some_and(|view| view.is_alive && !view.flags.detached);
+        match (was, follows_log, view.is_some_and(|v| v.is_steady)) {
             (true, true, _) => 0,
             (false, _, true) => 1,
             (true, false, _) => 2,
@@ -131,6 +134,14 @@ fn arbiters(state: &Replicated, overview: &Overview, old: Option<&Assignment>) -
     let mut able: Vec<(u8, NodeId)> = able.map(|member| (rank(member.id), member.id)).collect();
     able.sort_unstable();
     let count = if able.len() < 5 { 3 } else { 5 };
+    let is_live_gateway = |(rank, id): &(u8, NodeId)| {
+        *rank <= 1 && state.members.get(*id).is_some_and(|one| one.role == MemberRole::Gateway)
+    };
+    let majority: Vec<_> =
+        able.iter().copied().filter(is_live_gateway).take(count / 2 + 1).collect();
+    if majority.len() > count / 2 {
+        able.sort_by_key(|one| !majority.contains(one));
+    }
     Arbiters::new(able.into_iter().take(count).map(|(_, id)| id)).unwrap_or_default()
 }
 
@@ -452,6 +463,39 @@ trunks:
         state.drained.clear();
         let back = next_assignment(&state, &overview(3, 3)).unwrap();
         assert_eq!(lines(&back), [(10, 2), (20, 1)], "what moved stays");
+    }
+
+    #[test]
+    fn a_detached_gateway_keeps_its_vlans_until_another_has_to_and_can_take_them() {
+        let mut state = Replicated { topology: linked(), ..state(&TRIO) };
+        for generation in [0, 1] {
+            let assignment = next_assignment(&state, &overview(3, generation)).unwrap();
+            grant(&mut state, assignment);
+        }
+        let next = |state: &Replicated, member, change: fn(&mut PeerView)| {
+            let mut seen = overview(3, state.assignments.as_ref().unwrap().generation().0);
+            let detached = seen.view.get_mut(&NodeId(1)).unwrap();
+            (detached.flags.detached, detached.is_steady) = (true, false);
+            seen.doubted.insert(NodeId(1));
+            change(seen.view.get_mut(&NodeId(member)).unwrap());
+            next_assignment(state, &seen)
+        };
+        assert_eq!(next(&state, 3, |witness| witness.incarnation.0 += 1), None);
+        assert_eq!(next(&state, 2, |other| other.unusable = [0].into()), None);
+        assert_eq!(next(&state, 2, |other| other.flags.draining = true), None);
+
+        let repaired = next(&state, 2, |other| other.given_up = [0].into()).unwrap();
+        assert_eq!(lines(&repaired), [Line { designated: NodeId(2), backup: None }].into());
+        assert_eq!(next(&state, 1, |own| own.unusable = [0].into()).as_ref(), Some(&repaired));
+        grant(&mut state, repaired);
+        assert_eq!(next(&state, 1, |_| ()), None, "it gets no part until it follows the log");
+    }
+
+    #[test]
+    fn gateways_are_a_majority_of_the_arbiters_if_they_can_be() {
+        let state = state(&[[MemberRole::Witness; 2], [MemberRole::Gateway; 2]].concat());
+        let arbiters = arbiters(&state, &overview(4, 0), None);
+        assert_eq!(arbiters.iter().collect::<Vec<_>>(), [1, 3, 4].map(NodeId));
     }
 
     #[test]

@@ -38,6 +38,7 @@ pub use format::{Coverage, Format, Overflow};
 /// No heartbeat is longer, in octets, so it fits any path.
 pub const MAX_LEN: usize = 1228;
 const _: () = assert!(longest(Format::V2) <= MAX_LEN && longest(Format::V3) <= MAX_LEN);
+const _: () = assert!(MAX_LEN <= wire::host_message::MAX_LEN);
 
 const MAGIC: [u8; 4] = *b"SLRF";
 const FIXED_LEN: usize = 107;
@@ -108,11 +109,20 @@ pub struct Flags {
     pub draining: bool,
     /// It has heard a majority of arbiters lately.
     pub hears: bool,
+    /// It cannot follow the log, so it would not learn of a new assignment. Releases before 0.3.0 ignore this.
+    pub detached: bool,
 }
 
 impl Flags {
-    fn fields(&mut self) -> [&mut bool; 5] {
-        [&mut self.asks, &mut self.released, &mut self.ready, &mut self.draining, &mut self.hears]
+    fn fields(&mut self) -> [&mut bool; 6] {
+        [
+            &mut self.asks,
+            &mut self.released,
+            &mut self.ready,
+            &mut self.draining,
+            &mut self.hears,
+            &mut self.detached,
+        ]
     }
 
     fn from_octet(octet: u8) -> Self {

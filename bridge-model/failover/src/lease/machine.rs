@@ -37,6 +37,8 @@ pub enum Event {
     Lags(Vec<SharedLag>),
     /// What it is ready for.
     Readiness(Readiness),
+    /// Whether it cannot follow the log.
+    Detached(bool),
     /// Nothing but that the deadline has come.
     Tick,
 }
@@ -98,6 +100,9 @@ pub struct LeaseMachine {
     peers: Peers,
     contacts: BTreeSet<NodeId>,
     readiness: Readiness,
+    is_detached: bool,
+    /// Since when it has been detached while others know a newer assignment.
+    behind_since: Option<Duration>,
     lags: Vec<SharedLag>,
     sequences: BTreeMap<NodeId, u64>,
     next_heartbeat: Duration,
@@ -127,6 +132,8 @@ impl LeaseMachine {
             peers: Peers::default(),
             contacts: BTreeSet::new(),
             readiness: Readiness::Starting,
+            is_detached: false,
+            behind_since: None,
             lags: Vec::new(),
             sequences: BTreeMap::new(),
             next_heartbeat: now,
@@ -155,6 +162,7 @@ impl LeaseMachine {
         self.follow_timers(now);
         self.arbiter.tick(now);
         self.note_hearing(now);
+        self.release_if_left_behind(now);
         if self.standing() != standing
             && self.timing.interval > Failover::DEFAULT.heartbeat_interval()
         {
@@ -270,10 +278,35 @@ impl LeaseMachine {
         })
     }
 
-    /// Members without a working trunk of a segment, by its place in the assignment, itself included.
+    /// Members that cannot forward on a segment, by its place in the assignment, itself included. A repaired trunk stays
+    /// given up until the next assignment, which needs a leader.
     pub fn stranded(&self) -> BTreeSet<(NodeId, u16)> {
-        let own = self.holder.unusable().into_iter().map(|place| (self.me, place));
-        self.peers.stranded().chain(own).collect()
+        let generation = self.generation();
+        let given_up = self.holder.given_up.iter().filter(|_| self.claimed() == generation);
+        let own = self.holder.unusable().into_iter().chain(given_up.copied());
+        self.peers.stranded(generation).chain(own.map(|place| (self.me, place))).collect()
+    }
+
+    /// Whether a DF or backup that is not fenced is heard only by other members. It may be detached.
+    pub fn has_hidden_holder(&self, now: Duration) -> bool {
+        let since = now.saturating_sub(self.timing.path_silent());
+        let hidden = self.select(|assignments, member| {
+            member != self.me
+                && self.peers.is_hidden(member, assignments.generation(), since)
+                && assignments.leased().any(|line| line.holders().any(|host| host == member))
+        });
+        !hidden.is_empty() && !hidden.is_subset(&self.fenced())
+    }
+
+    fn generation(&self) -> Generation {
+        self.committed().map_or(Generation(0), |assignments| assignments.generation())
+    }
+
+    /// A detached host releases its lease once the others have moved on, or its successors would wait out the grace time.
+    fn release_if_left_behind(&mut self, now: Duration) {
+        let is_behind = self.is_detached && self.peers.newest() > self.generation();
+        self.behind_since = is_behind.then(|| self.behind_since.unwrap_or(now));
+        self.holder.released |= self.behind_since.is_some_and(|at| now >= at + self.timing.lease);
     }
 
     /// Members that at least one arbiter has fenced in the committed generation although it hears them now.
@@ -317,7 +350,7 @@ impl LeaseMachine {
         let itself = PeerView {
             incarnation: self.incarnation,
             silence: Duration::ZERO,
-            is_steady: self.hears_since.is_some_and(steady),
+            is_steady: !self.is_detached && self.hears_since.is_some_and(steady),
             is_alive: true,
             claimed: self.claimed(),
             flags: self.flags(),
@@ -359,6 +392,7 @@ impl LeaseMachine {
             Event::Unusable(segments) => self.holder.set_unusable(segments),
             Event::Lags(lags) => self.lags = lags,
             Event::Readiness(readiness) => self.readiness = readiness,
+            Event::Detached(is_detached) => self.is_detached = is_detached,
             Event::Tick => {}
         }
         Vec::new()
@@ -485,6 +519,7 @@ impl LeaseMachine {
             ready: self.readiness != Readiness::Starting,
             draining: self.readiness == Readiness::Draining,
             hears: self.hears_since.is_some(),
+            detached: self.is_detached,
         }
     }
 
@@ -503,9 +538,7 @@ impl LeaseMachine {
             incarnation: self.incarnation,
             sequence: *sequence,
             stamp: now,
-            committed: self
-                .committed()
-                .map_or(Generation(0), |assignments| assignments.generation()),
+            committed: self.generation(),
             claimed: self.claimed(),
             floor: self.arbiter.floor(),
             flags,

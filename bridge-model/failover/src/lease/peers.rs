@@ -62,7 +62,7 @@ pub struct PeerView {
     /// How long ago it was heard.
     pub silence: Duration,
     /// It has been heard, and has heard a majority of arbiters, without a break for
-    /// [`Timing::steady`].
+    /// [`Timing::steady`]. It is not detached.
     pub is_steady: bool,
     /// Whether it was heard within [`Timing::gone`].
     pub is_alive: bool,
@@ -76,6 +76,13 @@ pub struct PeerView {
     pub unusable: BTreeSet<u16>,
     /// Its part of LAGs that it shares with others.
     pub lags: Vec<SharedLag>,
+}
+
+impl PeerView {
+    /// Whether it is heard, and would not learn of a new assignment.
+    pub const fn is_detached(&self) -> bool {
+        self.is_alive && self.flags.detached
+    }
 }
 
 /// All members that were heard.
@@ -147,13 +154,28 @@ impl Peers {
         self.0.get(&arbiter).is_some_and(|peer| peer.missing.contains(&member))
     }
 
-    /// Who has no working trunk of a segment, by its own word.
-    pub(super) fn stranded(&self) -> impl Iterator<Item = (NodeId, u16)> + '_ {
-        let of_peer = |(member, peer): (&NodeId, &Peer)| {
-            let member = *member;
-            peer.unusable.iter().map(move |place| (member, *place)).collect::<Vec<_>>()
+    /// Who has no working trunk of a segment, or has given the segment up in `generation`, by its own word.
+    pub(super) fn stranded(
+        &self,
+        generation: Generation,
+    ) -> impl Iterator<Item = (NodeId, u16)> + '_ {
+        self.0.iter().flat_map(move |(member, peer)| {
+            let given_up = peer.given_up.iter().filter(move |_| peer.claimed == generation);
+            peer.unusable.iter().chain(given_up).map(|place| (*member, *place))
+        })
+    }
+
+    /// Whether `member` has been silent here since `since`, while another member in `generation` hears it.
+    pub(super) fn is_hidden(
+        &self,
+        member: NodeId,
+        generation: Generation,
+        since: Duration,
+    ) -> bool {
+        let hears_it = |peer: &Peer| {
+            peer.heard >= since && peer.committed == generation && !peer.missing.contains(&member)
         };
-        self.0.iter().flat_map(of_peer)
+        self.get(member).is_none_or(|peer| peer.heard < since) && self.0.values().any(hears_it)
     }
 
     /// How everyone looks from here.
@@ -266,7 +288,9 @@ impl Peer {
         PeerView {
             incarnation: self.incarnation,
             silence,
-            is_steady: is_alive && self.steady.is_some_and(|since| now >= since + timing.steady),
+            is_steady: is_alive
+                && !self.flags.detached
+                && self.steady.is_some_and(|since| now >= since + timing.steady),
             is_alive,
             claimed: self.claimed,
             flags: self.flags,

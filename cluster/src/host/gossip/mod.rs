@@ -288,6 +288,11 @@ impl Gossip {
         if now >= std::mem::replace(&mut self.reviewed, now) + REVIEW + INTERVAL {
             self.listening_since = now;
         }
+        // When all fall silent together, the management network has failed. Their MACs stay: a backup announces them.
+        let is_heard = |member| self.reports.age(now, member).is_some_and(|age| age < DOUBT);
+        if self.contacts.len() > 1 && !self.contacts().any(is_heard) {
+            self.listening_since = now;
+        }
         if now < self.listening_since + SILENCE {
             return;
         }

@@ -5,6 +5,7 @@ mod bfd;
 mod bfd_packets;
 mod echo;
 mod membership;
+mod messages;
 mod neighbor;
 mod path_mtu;
 mod properties;

@@ -206,7 +206,7 @@ impl World {
         self.hosts[host].sent[before..].iter().map(|(_, _, frame)| frame.clone()).collect()
     }
 
-    fn settle(&mut self, host: usize) {
+    pub(crate) fn settle(&mut self, host: usize) {
         let (now, machine) = (self.now, &mut self.hosts[host].machine);
         machine.tick(now);
         assert!(

@@ -207,6 +207,18 @@ fn hosts_keep_each_others_macs_while_the_hubs_fail_one_by_one() {
 }
 
 #[test]
+fn the_loss_of_the_whole_management_network_withdraws_no_mac() {
+    let mut world = settled();
+
+    world.passes = Box::new(|_, _| false);
+    world.run(8 * SECOND);
+    world.passes = Box::new(|_, _| true);
+    world.run(6 * SECOND);
+
+    assert!(world.machines.iter().all(|machine| machine.removals == 0));
+}
+
+#[test]
 fn the_macs_of_a_host_that_only_the_hubs_reach_do_not_count() {
     let mut world = settled();
 

@@ -1,0 +1,101 @@
+//! Tells the heartbeat thread which gateways it reaches over the underlay, and carries failure notices.
+
+use std::collections::BTreeMap;
+use std::net::IpAddr;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bridge_model::assignment::Generation;
+use bridge_model::replicated::{LogVersion, Member, MemberRole, NodeId, Replicated};
+use failover::member::{Failed, Overview};
+use failover::paths::notice::{Notices, Notifier, Secret};
+use failover::paths::underlay_address;
+
+use super::state::Shared;
+use crate::leases::{Leases, Order};
+
+/// How often the addresses and releases of the members are compared.
+const REVIEW: Duration = Duration::from_millis(250);
+
+pub(super) struct Underlay {
+    shared: Arc<Shared>,
+    leases: Leases,
+    me: NodeId,
+    next_review: Duration,
+    /// What the heartbeat thread was told.
+    gateways: Option<BTreeMap<NodeId, IpAddr>>,
+    hosts: Vec<IpAddr>,
+    notifier: Notifier,
+    notices: Notices,
+}
+
+impl Underlay {
+    pub(super) fn new(shared: Arc<Shared>, leases: Leases, me: NodeId) -> Self {
+        // The secret outlives a restart of the Raft node, so sequence numbers must keep growing.
+        let sequence = u64::try_from(shared.now().as_nanos()).unwrap_or_default();
+        Self {
+            shared,
+            leases,
+            me,
+            next_review: Duration::ZERO,
+            gateways: None,
+            hosts: Vec::new(),
+            notifier: Notifier::new(me, sequence),
+            notices: Notices::default(),
+        }
+    }
+
+    /// Follows the members and the site, and reads the notices that have arrived.
+    pub(super) fn follow(&mut self, state: &Replicated) {
+        for notice in self.leases.take_notices() {
+            let secret = |id| self.shared.report_of(state.members.get(id)?)?.report.notice_secret;
+            self.notices.hear(&notice, secret);
+        }
+        let now = self.shared.now();
+        if now < self.next_review {
+            return;
+        }
+        self.next_review = now + REVIEW;
+        if self.gateway(state).is_some() {
+            self.shared.notice_secret.get_or_init(|| Secret(rand::random()));
+        }
+        self.hosts = self.addresses(state, MemberRole::Host).into_values().collect();
+        let gateways = self.addresses(state, MemberRole::Gateway);
+        if self.gateways.as_ref() != Some(&gateways) {
+            self.gateways = Some(gateways.clone());
+            self.leases.tell(Order::UnderlayAddresses(gateways));
+        }
+    }
+
+    /// This member, if it is a gateway.
+    fn gateway<'a>(&self, state: &'a Replicated) -> Option<&'a Member> {
+        state.members.get(self.me).filter(|me| me.role == MemberRole::Gateway)
+    }
+
+    /// The members of a role that this one sends to. Older releases would count host messages as drops. A silent member
+    /// counts with the release that it reported last.
+    fn addresses(&self, state: &Replicated, role: MemberRole) -> BTreeMap<NodeId, IpAddr> {
+        let me = self.gateway(state);
+        let address = |member: &Member| {
+            let address = underlay_address(&state.topology, me?, member)?;
+            let version = self.shared.report_of(member)?.report.log_version;
+            (version >= LogVersion::V3).then_some((member.id, address))
+        };
+        state.members.iter().filter(|member| member.role == role).filter_map(address).collect()
+    }
+
+    /// Sends the notices that are due.
+    pub(super) fn notify(&mut self, overview: &Overview) {
+        let failed = (overview.committed, overview.failed.clone());
+        let (notice, hosts) = self.notifier.turn(self.shared.now(), failed, &self.hosts);
+        if let Some(secret) = self.shared.notice_secret.get().filter(|_| !hosts.is_empty()) {
+            self.leases.tell(Order::Notify(hosts, notice.seal(*secret)));
+        }
+    }
+
+    /// What has failed in `generation` by reports and notices together, on a host that has `known` so much.
+    pub(super) fn failed_by_others(&self, generation: Generation, known: &Failed) -> Failed {
+        let reported = (generation, self.shared.failed_by_others(generation, known));
+        known.as_told(generation, self.notices.told().chain([&reported]))
+    }
+}

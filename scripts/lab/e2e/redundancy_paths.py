@@ -1,0 +1,84 @@
+"""Heartbeats take the management network and the underlay: the loss of either one stops nothing."""
+
+from ..netns import wait_until
+from ..timers import Stalls, check_lossless
+from .pair import COMPUTE, GATEWAYS, WITNESS, Pair
+from .redundancy_lease import whole
+
+_LOST = "HEARTBEAT_PATH_LOST"
+_PATIENCE = 30
+
+
+class _Pair(Pair):
+    TIMERS = {"heartbeatInterval": "100ms", "multiplier": 5}  # noqa: RUF012
+
+
+def run(report):
+    report.title("Heartbeats on two paths")
+    with _Pair(report) as pair:
+        pair.form()
+        pair.watch()
+        report.check("the streams pass, and no path is lost", pair.settle() and _is_well(pair))
+        _underlay(report, pair)
+        _switch(report, pair)
+        _cable(report, pair)
+        whole(report, pair.streams)
+
+
+def _is_well(pair):
+    return (all(pair.gateways[name].wait_reason(_LOST, there=False) for name in GATEWAYS)
+            and wait_until(pair.is_redundant, _PATIENCE, 0.2))
+
+
+def _flows(pair, seconds=1):
+    return pair.streams.wait_flow(seconds, _PATIENCE, pair.streams.mark())
+
+
+def _roles(pair):
+    """The forwarder and the other gateway."""
+    return GATEWAYS if pair.forwarder() == GATEWAYS[0] else GATEWAYS[::-1]
+
+
+def _underlay(report, pair):
+    gateway = pair.gateways[GATEWAYS[0]]
+    mend = pair.drop_host_messages(gateway.name)
+    report.check("the underlay drops heartbeats: status names that path, and the one that is left",
+                 gateway.wait_reason(_LOST) and "if the management network fails" in " ".join(gateway.said("status").split()),
+                 gateway.said("status"))
+    mend()
+    report.check("and both findings end with the fault", _is_well(pair), gateway.reasons())
+
+
+def _switch(report, pair):
+    (old, new), streams = _roles(pair), pair.streams
+    first, stalls = streams.mark(), Stalls()
+    heals = [pair.cut(name) for name in (*GATEWAYS, COMPUTE, WITNESS)]
+    report.check("the management switch fails: the path is reported",
+                 pair.gateways[old].wait_reason(_LOST) and pair.gateways[COMPUTE].wait_reason("MEMBER_SILENT") and _flows(pair),
+                 pair.gateways[old].reasons())
+    last = streams.settled()
+    outcomes = [streams.outcome(way, first, last) for way in streams.ways]
+    check_lossless(report, "without the management network", sum(one.lost for one in outcomes), stalls.seconds(), outcomes)
+    plug = pair.unplug(old)
+    report.check(f"the trunk of {old} is cut too: {new} takes over", _flows(pair) and pair.forwarder() == new)
+    plug()
+    # With its trunk back, the old forwarder redirects nothing.
+    report.check(f"that trunk returns: {COMPUTE} still sends to {new}", _flows(pair, 2) and pair.forwarder() == new)
+    for heal in heals:
+        heal()
+    report.check("the switch returns, and so does redundancy", pair.settle() and _is_well(pair))
+
+
+def _cable(report, pair):
+    other, detached = _roles(pair)
+    heal = pair.cut(detached)
+    pair.gateways[detached].wait_reason("NO_LEADER")
+    plug = pair.unplug(other)
+    # For longer than arbiters acknowledge a host that has missed an assignment.
+    report.check(f"{detached} has no management cable, and {other} no trunk: {detached} forwards",
+                 _flows(pair, 5) and pair.forwarder() == detached, pair.gateways[detached].log(10))
+    plug()
+    report.check(f"the trunk returns: {other}, which follows the log, takes over",
+                 wait_until(lambda: pair.forwarder() == other, _PATIENCE, 0.1) and _flows(pair), pair.gateways[other].log(10))
+    heal()
+    report.check("the cable returns, and so does redundancy", _is_well(pair) and _flows(pair))
