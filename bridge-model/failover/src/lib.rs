@@ -17,7 +17,8 @@
 //!   cover what leases cannot.
 //!
 //! [`probing::Prober`] finds trunks that have carrier and pass nothing, [`switchover::Relay`] handles single frames
-//! during a switchover, [`spof`] finds single points of failure, and [`Timing`] holds the timers.
+//! during a switchover, [`spof`] finds single points of failure, [`coverage`] finds VLANs with no forwarder or with two,
+//! and [`Timing`] holds the timers.
 //!
 //! **Architecture invariant:** no I/O, clock, thread, random number or `unsafe`.
 #![forbid(unsafe_code)]
@@ -26,6 +27,7 @@ pub mod announce;
 pub mod assignment;
 pub mod claims;
 pub mod coordinator;
+pub mod coverage;
 pub mod gateway;
 pub mod heartbeat;
 pub mod lease;

@@ -104,6 +104,11 @@ impl Uplink {
 }
 
 impl Gateway {
+    /// Whether this host is isolated because it has lost its underlay.
+    pub fn is_cut_off(&self) -> bool {
+        self.uplink.found == Link::Down && self.uplink.lost_since.is_some()
+    }
+
     pub(super) fn tell_unusable(&mut self, host: Host<'_>) {
         self.uplink.segments = unusable(host, Link::Down);
         self.uplink.unusable = unusable(host, self.uplink.in_effect);

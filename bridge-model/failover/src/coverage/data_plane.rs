@@ -1,0 +1,91 @@
+//! Reads from a host's tables which VLANs its workers forward.
+
+use bridge_model::compile::{Class, FailedOver, FidTable, Link, Tables, TaggedClasses};
+use bridge_model::topology::{RedundancyMode, TrunkPort, VlanSet};
+use bridge_model::types::{InterfaceId, Name};
+
+use crate::Vids;
+use crate::gateway::{Cell, Host};
+
+/// The state of a host's workers.
+#[derive(Clone, Copy, Debug)]
+pub struct DataPlane<'a> {
+    /// What the tables were compiled from.
+    pub host: Host<'a>,
+    /// The tables. They reflect carrier, withdrawn trunks and blocked VLANs.
+    pub tables: &'a Tables,
+    /// Their standby entries that are in force.
+    pub failed_over: &'a FailedOver,
+    /// The interfaces that a stalled worker should poll.
+    pub stalled: &'a [InterfaceId],
+    /// See [`Gateway::is_cut_off`](crate::gateway::Gateway::is_cut_off).
+    pub is_cut_off: bool,
+}
+
+impl DataPlane<'_> {
+    /// The linked VLANs that pass between a trunk and their bridge in both directions, BUM included. `is_open` says
+    /// whether a deadline of the workers is still ahead.
+    pub fn forwarded(self, is_open: impl Fn(&Cell) -> bool) -> Vids {
+        let has_taken_over = !self.failed_over.taken.is_empty();
+        let changed = has_taken_over.then(|| self.tables.failed_over(self.failed_over));
+        let running = DataPlane { tables: changed.as_ref().unwrap_or(self.tables), ..self };
+        let Host { topology, view } = self.host;
+        let mut forwarded = Vids::new();
+        for trunk in topology.trunks.values() {
+            let here = topology.links_of_trunk(trunk).iter().filter(|link| link.host == view.host);
+            let mut interfaces = here.filter_map(|link| view.interface_id(&link.interface));
+            // The members of a LAG have the same classes.
+            if let Some(id) =
+                interfaces.find(|id| self.works(*id) && is_open(&self.cell(trunk, *id)))
+            {
+                let gateway = &trunk.gateway_bridge;
+                forwarded.entry(gateway.clone()).or_default().add(&running.bridged(gateway, id));
+            }
+        }
+        forwarded.retain(|_, vids| !vids.is_empty());
+        forwarded
+    }
+
+    fn works(self, id: InterfaceId) -> bool {
+        let has_carrier = self.host.view.interface(id).is_some_and(|one| one.link == Link::Up);
+        has_carrier && !self.stalled.contains(&id)
+    }
+
+    fn cell(self, trunk: &TrunkPort, id: InterfaceId) -> Cell {
+        let gateway = self.host.topology.gateway_bridges.get(&trunk.gateway_bridge);
+        let is_mlag = gateway.is_some_and(|gateway| gateway.mode == RedundancyMode::Mlag);
+        let lag = self.host.topology.lag_of_trunk(trunk).filter(|_| is_mlag);
+        lag.map_or(Cell::Trunk(id), |lag| Cell::Bum(lag.name.clone()))
+    }
+
+    /// The VLANs of a gateway bridge that the tables join to a bridge on this interface.
+    fn bridged(self, gateway: &Name, id: InterfaceId) -> VlanSet {
+        let tagged = self.tables.interfaces.get(id.index()).map(|table| &table.tagged);
+        let Some(TaggedClasses::Trunk { classes, .. }) = tagged else { return VlanSet::default() };
+        let has_lost_underlay = self.has_lost_underlay();
+        let is_bridged = |class: &Class| {
+            let Class::Forward { fid, member } = class else { return false };
+            self.tables.fids.get(fid.index()).is_some_and(|domain| {
+                let is_stranded = has_lost_underlay && self.is_tunnelled(domain);
+                !domain.is_transit && domain.takes_floods(*member) && !is_stranded
+            })
+        };
+        let mut vids = self.host.topology.linked_vids(gateway);
+        vids.retain(|vid| match classes.get(vid) {
+            Class::Stacked(pairs) => pairs.0.iter().any(is_bridged),
+            class => is_bridged(class),
+        });
+        vids
+    }
+
+    fn has_lost_underlay(self) -> bool {
+        let links = &self.tables.underlay.links;
+        self.is_cut_off || !links.is_empty() && !links.iter().any(|link| self.works(link.interface))
+    }
+
+    fn is_tunnelled(self, domain: &FidTable) -> bool {
+        let Host { topology, view } = self.host;
+        let bridge = domain.owner.as_ref().and_then(|name| topology.bridges.get(name));
+        bridge.is_some_and(|one| one.vni.is_some() || view.fabric.vnis.contains_key(&one.name))
+    }
+}

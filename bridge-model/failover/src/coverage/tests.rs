@@ -1,0 +1,159 @@
+use std::sync::Arc;
+
+use bridge_model::assignment::{Assignment, Assignments, Line, Table};
+use bridge_model::catalog::reason::DropReason;
+use bridge_model::compile::{
+    FailedOver, HostView, InterfaceView, Leases, Link, Numbering, compile,
+};
+use bridge_model::replicated::NodeId;
+use bridge_model::types::{InterfaceId, MacAddr, VlanId};
+
+use super::*;
+use crate::gateway::Host;
+
+/// Both hosts carry VLANs 10 and 20, and only `a` carries 30. The bridge of 40 is down, and no trunk carries 50.
+const SITE: &str = "
+hosts:
+- {name: a, vtep: 192.0.2.1, underlay: [{interface: up, addresses: [192.0.2.1/24]}]}
+- {name: b, vtep: 192.0.2.2}
+tunnelZones: [{name: dc, kind: vxlan, hosts: [a, b]}]
+bridges: [{name: v10, vni: 10}, {name: v20, vni: 20}, {name: v30}, {name: v40, admin: down}, {name: v50}]
+gatewayBridges: [{name: gw}]
+trunks:
+- {name: ta, gatewayBridge: gw, host: a, interface: p0, allowed: [10, 20, 30, 40, 60]}
+- {name: tb, gatewayBridge: gw, host: b, interface: p0, allowed: [10, 20]}
+vlanLinks:
+- {gatewayBridge: gw, vid: 10, bridge: v10}
+- {gatewayBridge: gw, vid: 20, bridge: v20}
+- {gatewayBridge: gw, vid: 30, bridge: v30}
+- {gatewayBridge: gw, vid: 40, bridge: v40}
+- {gatewayBridge: gw, vid: 50, bridge: v50}
+";
+
+fn site() -> Topology {
+    bridge_model::site::parse("site.yaml", SITE).unwrap()
+}
+
+fn name(name: &str) -> Name {
+    name.parse().unwrap()
+}
+
+fn vlans(raw: &[u16]) -> Vids {
+    let vids: VlanSet = raw.iter().map(|raw| VlanId::new(*raw).unwrap()).collect();
+    (!vids.is_empty()).then(|| (name("gw"), vids)).into_iter().collect()
+}
+
+/// Who reports, on whom, and which VLANs.
+type Said<'a> = (&'a str, &'a str, Option<&'a [u16]>);
+
+fn evidence(said: &[Said<'_>], may_be_cut_off: bool) -> Evidence {
+    let mut reports: BTreeMap<Name, Sightings> = BTreeMap::new();
+    for (by, of, vids) in said {
+        reports.entry(name(by)).or_default().insert(name(of), vids.map(vlans));
+    }
+    Evidence::gather(&site(), &reports, may_be_cut_off)
+}
+
+#[track_caller]
+fn check(said: &[Said<'_>], unforwarded: &[u16], duplicated: &[u16]) {
+    let found = Coverage::of(&site(), evidence(said, false));
+    assert_eq!((found.unforwarded, found.duplicated), (vlans(unforwarded), vlans(duplicated)));
+}
+
+const A: Said<'_> = ("a", "a", Some(&[10, 30]));
+
+#[test]
+fn each_vlan_in_service_needs_exactly_one_forwarder() {
+    check(&[A, ("b", "b", Some(&[20]))], &[], &[]);
+    check(&[A, ("b", "b", Some(&[]))], &[20], &[]);
+    check(&[A, ("b", "b", Some(&[10, 20]))], &[], &[10]);
+    check(&[], &[10, 20, 30], &[]);
+}
+
+#[test]
+fn a_gateway_without_management_is_judged_by_what_its_peer_hears() {
+    check(&[A, ("a", "b", Some(&[20]))], &[], &[]);
+    check(&[A, ("a", "b", Some(&[]))], &[20], &[]);
+    check(&[A, ("a", "b", None)], &[], &[]);
+    check(&[A, ("a", "b", Some(&[20])), ("b", "b", Some(&[]))], &[20], &[]);
+}
+
+#[test]
+fn an_old_release_may_forward_what_its_trunks_carry_and_nothing_else() {
+    check(&[("a", "a", Some(&[])), ("b", "b", None)], &[30], &[]);
+}
+
+#[test]
+fn a_member_in_a_minority_concludes_nothing_from_silence() {
+    let unforwarded = |minority| Coverage::of(&site(), evidence(&[A], minority)).unforwarded;
+    assert_eq!([unforwarded(false), unforwarded(true)], [vlans(&[20]), vlans(&[])]);
+}
+
+#[test]
+fn each_vlan_fails_after_its_own_hold_time_and_recovers_at_once() {
+    let (mut monitor, step) = (Monitor::default(), Duration::from_millis(1));
+    let mut unforwarded = |now, forwarded: &[u16]| {
+        monitor.judge(now, &site(), evidence(&[("a", "a", Some(forwarded))], false)).unforwarded
+    };
+    assert_eq!(unforwarded(step, &[20, 30]), vlans(&[]));
+    assert_eq!(unforwarded(HOLD, &[30]), vlans(&[]));
+    assert_eq!(unforwarded(HOLD + step, &[30]), vlans(&[10]));
+    assert_eq!(unforwarded(HOLD * 2, &[10, 30]), vlans(&[20]));
+    assert_eq!(unforwarded(HOLD * 3, &[30]), vlans(&[20]));
+}
+
+/// Host `a` as DF of VLANs 10, 30 and 40, and backup of 20.
+struct Workers {
+    view: HostView,
+    failed_over: FailedOver,
+    stalled: Vec<InterfaceId>,
+    is_cut_off: bool,
+    is_open: bool,
+}
+
+fn forwarded(change: impl FnOnce(&mut Workers)) -> Vids {
+    let interface =
+        |one| InterfaceView { name: name(one), mtu: 1600, mac: MacAddr::ZERO, link: Link::Up };
+    let line = Line { designated: NodeId(2), backup: Some(NodeId(1)) };
+    let table = Table::new([(VlanId::new(20).unwrap(), line)]).unwrap();
+    let assignment = Assignment { segments: [(name("gw"), table)].into(), ..Assignment::default() };
+    let mut view = HostView::new(name("a"), ["p0", "up"].map(interface).into());
+    view.leases = Some(Leases {
+        assignments: Arc::new(Assignments::new(assignment, None)),
+        hosts: [(NodeId(1), name("a")), (NodeId(2), name("b"))].into(),
+        open: vlans(&[10, 30, 40]),
+        ..Leases::none()
+    });
+    let (failed_over, stalled) = Default::default();
+    let mut workers = Workers { view, failed_over, stalled, is_cut_off: false, is_open: true };
+    change(&mut workers);
+    let Workers { view, failed_over, stalled, .. } = &workers;
+    let host = Host { topology: &site(), view };
+    let tables = &compile(host.topology, view, &mut Numbering::default()).unwrap().tables;
+    let plane = DataPlane { host, tables, failed_over, stalled, is_cut_off: workers.is_cut_off };
+    plane.forwarded(|_| workers.is_open)
+}
+
+#[test]
+fn a_host_forwards_what_its_tables_and_standby_entries_open() {
+    assert_eq!(forwarded(|_| ()), vlans(&[10, 30]));
+    assert_eq!(forwarded(|a| a.failed_over.taken = vlans(&[20])), vlans(&[10, 20, 30]));
+}
+
+#[test]
+fn a_vlan_needs_its_deadline_carrier_a_worker_and_no_block() {
+    assert_eq!(forwarded(|a| a.is_open = false), vlans(&[]));
+    assert_eq!(forwarded(|a| a.view.interfaces[0].link = Link::Down), vlans(&[]));
+    assert_eq!(forwarded(|a| a.stalled.push(InterfaceId(0))), vlans(&[]));
+    let block = |a: &mut Workers| {
+        a.view.shut.entry(name("ta")).or_default().add(VlanId::new(10).ok(), DropReason::GuardShut);
+    };
+    assert_eq!(forwarded(block), vlans(&[30]));
+}
+
+#[test]
+fn only_a_bridge_without_tunnels_works_without_the_underlay() {
+    assert_eq!(forwarded(|a| a.is_cut_off = true), vlans(&[30]));
+    assert_eq!(forwarded(|a| a.view.interfaces[1].link = Link::Down), vlans(&[30]));
+    assert_eq!(forwarded(|a| a.stalled.push(InterfaceId(1))), vlans(&[30]));
+}
