@@ -38,7 +38,7 @@ impl LagCell {
 
     /// Until when flooded frames may leave by an aggregation that hosts share.
     #[inline]
-    pub(crate) fn floods_until(&self) -> u64 {
+    pub fn floods_until(&self) -> u64 {
         self.floods_until.load(Ordering::Relaxed)
     }
 

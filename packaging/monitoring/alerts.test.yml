@@ -41,6 +41,27 @@ tests:
         exp_samples:
           - {labels: '{alertname="SluiceHeartbeatPathLost"}', value: 1}
 
+  - name: VLANs with no forwarder or two alert once, however many members know
+    interval: 1m
+    input_series:
+      - series: 'sluice_vlans_down{job="sluice", instance="a", host="gw-a", gateway_bridge="gw"}'
+        values: 0 3x3
+      - series: 'sluice_vlans_down{job="sluice", instance="a", host="w-1", gateway_bridge="gw"}'
+        values: 0 3x3
+      - series: 'sluice_vlans_duplicated{job="sluice", instance="a", host="w-1", gateway_bridge="gw"}'
+        values: 0 1x3
+      - series: 'sluice_condition{job="sluice", instance="a", host="gw-a", code="VLANS_DOWN", severity="error", object="gatewayBridges/gw"}'
+        values: _ 1x3
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 0m
+        exp_samples: []
+      - expr: *firing
+        eval_time: 3m
+        exp_samples:
+          - {labels: '{alertname="SluiceVlansDown"}', value: 1}
+          - {labels: '{alertname="SluiceVlansDuplicated"}', value: 1}
+
   - name: a member that is cut off does not blame the others
     interval: 1m
     input_series:

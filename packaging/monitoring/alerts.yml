@@ -81,6 +81,26 @@ groups:
 
   - name: sluice-redundancy
     rules:
+      - alert: SluiceVlansDown
+        expr: max without (instance, host) (sluice_vlans_down) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "VLANs of {{ $labels.gateway_bridge }} have no forwarder"
+          description: No frame passes between them and their bridges.
+          commands: |
+            sluice cluster status
+            sluice status --all-hosts
+
+      - alert: SluiceVlansDuplicated
+        expr: max without (instance, host) (sluice_vlans_duplicated) > 0
+        labels: {severity: critical}
+        annotations:
+          summary: "VLANs of {{ $labels.gateway_bridge }} have more than one forwarder"
+          description: Flooded frames arrive twice or loop.
+          commands: |
+            sluice cluster status
+            sluice explain VLANS_DUPLICATED
+
       - alert: SluiceFailover
         expr: increase(sluice_takeovers_total{cause="failure"}[10m]) > 0
         labels: {severity: warning}
@@ -227,7 +247,7 @@ groups:
       # does not alert beside its cause, unless it is an error and the cause only a warning.
       - alert: SluiceError
         expr: |
-          sluice_condition{severity="error", code!~"WORKER_STALLED|NO_LEADER|STORE_UNAVAILABLE|CERTIFICATE_EXPIRED"}
+          sluice_condition{severity="error", code!~"WORKER_STALLED|NO_LEADER|STORE_UNAVAILABLE|CERTIFICATE_EXPIRED|VLANS_DOWN|VLANS_DUPLICATED"}
             unless on (job, instance, cause)
           label_replace(sluice_condition{severity="error", cause=""}, "cause", "$1", "code", "(.+)")
         for: 1m

@@ -133,6 +133,16 @@ conditions! {
         effect: "A host without a lease does not forward between VLANs and their bridges; in mode `mlag` it only stops sending BUM traffic to its trunks. Another gateway takes over if it reaches a majority of the arbiters.",
         remedy: "See `sluice cluster status`. Start the missing members, and allow UDP between them on the cluster port.",
         details: "A gateway that needs a lease reports this after three seconds without one, and shows for how long. Any host that cannot reach a majority of the arbiters also reports this.";
+    VlansDown = "VLANS_DOWN", Error,
+        meaning: "No gateway forwards some linked VLANs, going by what the gateways report of their workers.",
+        effect: "No frame passes between these VLANs and their bridges. In mode `mlag` known unicast may still pass.",
+        remedy: "`sluice status --all-hosts` shows what keeps each gateway from forwarding.",
+        details: "Every member raises this after three seconds, plus what the lease exceeds 20 ms by. A VLAN that is administratively down or on no trunk does not count. See \"Which VLANs are forwarded\" in docs/ops/monitoring.md.";
+    VlansDuplicated = "VLANS_DUPLICATED", Error,
+        meaning: "Several gateways of the site forward the same VLANs.",
+        effect: "Flooded frames arrive twice or loop, and unicast is lost as MACs flap.",
+        remedy: "Stop sluiced on all but one of the named hosts, or take their trunks down. Then see in `sluice cluster status` whether they are members and run the same revision.",
+        details: "It is raised after the same time as VLANS_DOWN.";
     VlansWaiting = "VLANS_WAITING", Error,
         meaning: "The gateways that should forward some VLANs are missing, drained or without a working trunk, and no other gateway may replace them.",
         effect: "No gateway forwards these VLANs, unless the missing host is running and merely cannot reach the cluster.",

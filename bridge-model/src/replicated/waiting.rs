@@ -70,8 +70,8 @@ impl Replicated {
         }
     }
 
-    /// Members have keys from `sluice cluster init` on.
-    fn is_standalone(&self) -> bool {
+    /// Whether nobody can join yet. Members have keys from `sluice cluster init` on.
+    pub fn is_standalone(&self) -> bool {
         self.members.iter().all(|member| member.key == [0; 32])
     }
 

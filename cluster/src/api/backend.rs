@@ -7,6 +7,7 @@ use bridge_model::replicated::{Action, Author, Member, NodeId, Replicated, Reque
 use bridge_model::types::Name;
 use cluster_raft::node::{NodeStatus, Proposed};
 use cluster_security::expiry::Expiry;
+use failover::coverage::Coverage;
 use prost::bytes::Bytes;
 use proto::failure::Failure;
 use proto::v1;
@@ -45,6 +46,8 @@ pub trait Backend: std::fmt::Debug + Send + Sync + 'static {
     fn reports(&self) -> BTreeMap<Name, Heard>;
     /// What this host says of itself.
     fn own_report(&self) -> Report;
+    /// Its verdict on the linked VLANs.
+    fn coverage(&self) -> Arc<Coverage>;
     /// How many stations a member has announced to this one.
     fn announced(&self, owner: NodeId) -> u64;
     /// Has another member answer a call.
@@ -118,6 +121,9 @@ impl Backend for Cluster {
     }
     fn reports(&self) -> BTreeMap<Name, Heard> {
         Cluster::reports(self)
+    }
+    fn coverage(&self) -> Arc<Coverage> {
+        Cluster::coverage(self)
     }
     fn own_report(&self) -> Report {
         Cluster::own_report(self)

@@ -27,6 +27,7 @@ mod page;
 mod relay;
 mod rest;
 mod server;
+mod vlan_faults;
 mod web;
 mod wire;
 
@@ -47,6 +48,7 @@ pub use health::{MemberRefusal, health};
 pub use page::page;
 pub use relay::{Reading, Relay};
 pub use server::{Api, ApiServer, Listener};
+pub use vlan_faults::{VlanFault, still_waiting};
 
 /// A digest of a request, to tell a repetition from another request with the same id. Members of other
 /// versions compare it, so it depends on nothing but the octets.

@@ -185,6 +185,9 @@ impl Backend for FakeMember {
     fn reports(&self) -> BTreeMap<Name, Heard> {
         self.reports.lock().clone()
     }
+    fn coverage(&self) -> Arc<failover::coverage::Coverage> {
+        Arc::default()
+    }
     fn own_report(&self) -> Report {
         self.report.lock().clone()
     }

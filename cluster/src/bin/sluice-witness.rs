@@ -18,7 +18,7 @@ use bridge_model::replicated::{MemberRole, WallTime};
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{Name, Revision};
 use clap::Parser;
-use cluster::api::{Api, Listener, LocalHost};
+use cluster::api::{Api, Listener, LocalHost, VlanFault};
 use cluster::host::{Cluster, Options};
 use cluster::metrics::{self, MemberMetrics, Scrape};
 use cluster_raft::node::Timing;
@@ -238,7 +238,7 @@ impl LocalHost for Witness {
     }
 
     fn conditions(&self) -> Vec<v1::Condition> {
-        Vec::new()
+        VlanFault::all(&self.cluster.coverage()).into_iter().map(Into::into).collect()
     }
 
     fn effective_mtu(&self, _bridge: &Name) -> Option<u32> {

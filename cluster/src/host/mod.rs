@@ -15,6 +15,7 @@
 
 mod certificates;
 mod coordinator;
+mod coverage;
 mod directory;
 mod drained;
 mod failures;
@@ -41,6 +42,7 @@ use bridge_model::topology::Topology;
 use bridge_model::types::Name;
 use cluster_mac_sync::Registry;
 use cluster_raft::node::{NodeStatus, Proposed, Timing, Wall};
+use failover::coverage::{Coverage, Sightings};
 use proto::failure::Failure;
 use proto::v1;
 use proto::v1::ErrorReason;
@@ -148,6 +150,7 @@ impl Cluster {
             .spawn(move || supervisor::run(&its, taken, ready))
             .map_err(|error| threads(&error))?;
         let runtime = started.await.map_err(|error| threads(&error))??;
+        runtime.spawn(coverage::run(shared.clone()));
         Ok(Self { shared, orders, runtime })
     }
 
@@ -207,6 +210,16 @@ impl Cluster {
     /// What this host says of itself from now on.
     pub fn report(&self, report: Report) {
         self.shared.set_report(report);
+    }
+
+    /// Sets [`Report::sightings`].
+    pub fn report_sightings(&self, sightings: Sightings) {
+        *self.shared.sightings.lock() = sightings;
+    }
+
+    /// This member's newest verdict on the linked VLANs.
+    pub fn coverage(&self) -> Arc<Coverage> {
+        self.shared.coverage.lock().clone()
     }
 
     /// The thread of the leases: the data plane obeys it. `None` on a host that nobody reaches.

@@ -5,7 +5,10 @@ use std::time::Duration;
 
 use bridge_model::assignment::Generation;
 use bridge_model::replicated::{LogVersion, NodeId, Replicated};
-use bridge_model::types::{Name, Revision};
+use bridge_model::topology::VlanSet;
+use bridge_model::types::{Name, Revision, VlanId};
+use failover::Vids;
+use failover::coverage::Sightings;
 use failover::member::Failed;
 use failover::paths::notice::Secret;
 use proto::{cluster, v1};
@@ -38,6 +41,17 @@ pub struct Report {
     pub findings: Option<Vec<v1::Condition>>,
     /// It watches tunnels by BFD, and all of them are down.
     pub has_lost_tunnels: bool,
+    /// The hosts with a trunk that it knows to be running. The cluster fills this in.
+    pub sightings: Sightings,
+    /// What it has `refused` concerns none of its trunks and linked VLANs.
+    pub runs_all_vlans: bool,
+}
+
+impl Report {
+    /// Whether the host's tables may lack VLANs that the site gives its trunks.
+    pub const fn lacks_vlans(&self) -> bool {
+        self.refused.is_some() && !self.runs_all_vlans
+    }
 }
 
 /// A report of another host, and how long ago it came.
@@ -77,6 +91,8 @@ impl From<Report> for cluster::Report {
             forwarded_vlans: report.forwarded,
             takeovers: report.takeovers,
             findings: report.findings.map(|worst| cluster::Findings { worst }),
+            sightings: report.sightings.into_iter().map(sighting_to_wire).collect(),
+            runs_all_vlans: report.runs_all_vlans,
             has_lost_tunnels: report.has_lost_tunnels,
         }
     }
@@ -84,6 +100,35 @@ impl From<Report> for cluster::Report {
 
 fn lost_to_wire((member, segment): &(NodeId, u16)) -> cluster::LostTrunk {
     cluster::LostTrunk { member: member.0, segment: (*segment).into() }
+}
+
+fn sighting_to_wire((host, vids): (Name, Option<Vids>)) -> cluster::Sighting {
+    // Forwarders are picked by hash, so ranges would be far longer than a bitmap.
+    let bitmap = |vids: &VlanSet| {
+        let mut octets = Vec::new();
+        for vid in vids.iter().map(|vid| usize::from(vid.get())) {
+            octets.resize(vid / 8 + 1, 0_u8);
+            octets[vid / 8] |= 1 << (vid % 8);
+        }
+        octets.into()
+    };
+    let forwarded =
+        vids.iter().flatten().map(|(gateway, vids)| (gateway.to_string(), bitmap(vids)));
+    cluster::Sighting {
+        host: host.to_string(),
+        is_known: vids.is_some(),
+        forwarded: forwarded.collect(),
+    }
+}
+
+fn sighting_from_wire(sighting: &cluster::Sighting) -> Option<(Name, Option<Vids>)> {
+    let forwarded = sighting.forwarded.iter().filter_map(|(gateway, octets)| {
+        let bits = octets.iter().flat_map(|octet| (0..8).map(move |bit| octet & (1 << bit) != 0));
+        let vids =
+            VlanId::all().zip(bits.skip(1)).filter_map(|(vid, is_set)| is_set.then_some(vid));
+        Some((gateway.parse().ok()?, vids.collect()))
+    });
+    Some((sighting.host.parse().ok()?, sighting.is_known.then(|| forwarded.collect())))
 }
 
 impl From<cluster::Report> for Report {
@@ -106,6 +151,8 @@ impl From<cluster::Report> for Report {
             forwarded: report.forwarded_vlans,
             takeovers: report.takeovers,
             findings: report.findings.map(|findings| findings.worst),
+            sightings: report.sightings.iter().filter_map(sighting_from_wire).collect(),
+            runs_all_vlans: report.runs_all_vlans,
             has_lost_tunnels: report.has_lost_tunnels,
         }
     }
@@ -135,6 +182,16 @@ mod tests {
             takeovers: vec![v1::Takeover { from: "gw-b".into(), ..Default::default() }],
             findings: Some(vec![v1::Condition::default()]),
             has_lost_tunnels: true,
+            sightings: [
+                (
+                    "gw-a".parse().unwrap(),
+                    Some([("gw".parse().unwrap(), VlanId::all().step_by(3).collect())].into()),
+                ),
+                ("gw-b".parse().unwrap(), Some(Vids::new())),
+                ("gw-c".parse().unwrap(), None),
+            ]
+            .into(),
+            runs_all_vlans: true,
         };
 
         assert_eq!(Report::from(cluster::Report::from(report.clone())), report);

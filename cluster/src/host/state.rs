@@ -14,6 +14,7 @@ use cluster_mac_sync::{Limits, Registry};
 use cluster_raft::node::{NearlyFull, Node, NodeStatus};
 use cluster_raft::store::Identity;
 use cluster_security::reload::Material;
+use failover::coverage::{Coverage, Sightings};
 use failover::member::Failed;
 use failover::paths::notice::Secret;
 use parking_lot::Mutex;
@@ -66,6 +67,9 @@ pub(crate) struct Shared {
     /// Changes when there may be effects for the MAC table.
     pub(crate) mac_effects: watch::Sender<u64>,
     report: Mutex<Report>,
+    /// See [`Report::sightings`].
+    pub(crate) sightings: Mutex<Sightings>,
+    pub(crate) coverage: Mutex<Arc<Coverage>>,
     /// See [`Report::failed`].
     failed: Mutex<(Generation, Failed)>,
     /// See [`Report::notice_secret`]. Set when this member first acts as a gateway.
@@ -114,6 +118,8 @@ impl Shared {
             mac_effects: watch::Sender::new(0),
             failed: Mutex::default(),
             notice_secret: OnceLock::new(),
+            sightings: Mutex::default(),
+            coverage: Mutex::default(),
             report: Mutex::new(Report { version: options.version.clone(), ..Report::default() }),
             heard: watch::Sender::new(0),
             options,
@@ -371,6 +377,7 @@ impl Shared {
         }
         report.failed = self.failed.lock().clone();
         report.notice_secret = self.notice_secret.get().copied();
+        report.sightings = self.sightings.lock().clone();
         report.log_version = LogVersion::NEWEST;
         report
     }

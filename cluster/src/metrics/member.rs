@@ -1,14 +1,19 @@
 //! The metrics of every member, a witness included: quorum, the other members, certificates.
 
 use std::collections::BTreeMap;
+use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{Member, MemberRole, Replicated};
+use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 use cluster_raft::node::NodeStatus;
 use failover::paths::{Health, Path};
+use failover::Vids;
+use failover::coverage::Coverage;
 
-use super::{Description, Scrape};
+use super::{Description, Scrape, Series};
 use crate::host::{Cluster, SILENCE};
 
 type Family = super::Family<Sample>;
@@ -49,6 +54,8 @@ impl MemberMetrics {
             heartbeat_gap_max: cluster.leases().map(|leases| leases.overview().held_up_max),
             heartbeat_paths: heartbeat_paths(cluster, &state),
             certificates: certificates(cluster),
+            gateway_bridges: state.topology.gateway_bridges.keys().cloned().collect(),
+            coverage: cluster.coverage(),
             status,
         }
     }
@@ -68,6 +75,8 @@ struct Sample {
     is_store_usable: bool,
     status: NodeStatus,
     members: Vec<MemberSample>,
+    gateway_bridges: Vec<Name>,
+    coverage: Arc<Coverage>,
     heartbeat_gap_max: Option<Duration>,
     heartbeat_paths: Vec<(Name, Path, Health)>,
     /// By usage.
@@ -75,6 +84,12 @@ struct Sample {
 }
 
 impl Sample {
+    fn count_vlans(&self, vids: &Vids, out: &mut Series<'_>) -> fmt::Result {
+        let mut gateways = self.gateway_bridges.iter();
+        gateways
+            .try_for_each(|name| out.put(&[name.as_str()], vids.get(name).map_or(0, VlanSet::len)))
+    }
+
     fn reachable_voters(&self) -> usize {
         self.members.iter().filter(|member| member.is_voter && member.is_reachable).count()
     }
@@ -241,6 +256,18 @@ const FAMILIES: &[Family] = &[
                 one.forwarded_vlans.map_or(Ok(()), |vlans| out.put(&[one.name.as_str()], vlans))
             })
         },
+    ),
+    Family::gauge(
+        "sluice_vlans_down",
+        &["gateway_bridge"],
+        "Linked VLANs that this member knows to have no working forwarder.",
+        |sample, out| sample.count_vlans(&sample.coverage.unforwarded, out),
+    ),
+    Family::gauge(
+        "sluice_vlans_duplicated",
+        &["gateway_bridge"],
+        "Linked VLANs that this member knows to have more than one forwarder.",
+        |sample, out| sample.count_vlans(&sample.coverage.duplicated, out),
     ),
     Family::gauge(
         "sluice_heartbeat_gap_max_seconds",

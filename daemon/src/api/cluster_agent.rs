@@ -14,11 +14,12 @@ use bridge_model::preflight::capacity;
 use bridge_model::replicated::{
     Action, Author, Change, Edit, Guards, LogVersion, Replicated, WallTime,
 };
-use bridge_model::topology::{Kind, RedundancyMode, VlanSet};
+use bridge_model::topology::RedundancyMode;
 use bridge_model::types::{Name, Revision};
-use cluster::api::MemberRefusal;
+use cluster::api::{MemberRefusal, still_waiting};
 use cluster::host::{Cluster, Heard, HeartbeatKey, Report, SILENCE, stranded};
 use failover::claims::Setting;
+use failover::Vids;
 use failover::gateway::Event;
 use failover::member::Overview;
 use failover::paths::{Health, Path, PathView};
@@ -30,6 +31,7 @@ use tokio::time::{MissedTickBehavior, interval};
 use wire::probe::Envelope;
 
 use crate::api::change_notes::check_offline_edit;
+use crate::api::forwarding;
 use crate::api::local_host::{Local, read_site};
 use crate::control::{ControlHandle, ReportedRevision};
 use crate::drivers::failover::Keeper;
@@ -104,24 +106,14 @@ fn has_lost_tunnels(shared: &Shared) -> bool {
     !down.is_empty() && watched.all(|peer| down.contains(&peer.name))
 }
 
-/// How many VLAN links this host forwards.
-fn forwarded(shared: &Shared) -> u32 {
-    let site = shared.site();
-    let trunks = site.ports.iter().filter(|port| port.kind == Kind::Trunk);
-    let leased: BTreeSet<&Name> =
-        trunks.filter(|trunk| shared.has_lease(trunk)).map(|trunk| &trunk.bridge).collect();
-    let index = site.topology.index();
-    let count: usize = if let Some(leases) = &site.view.leases {
-        let open = leases.open.iter().filter(|(gateway, _)| leased.contains(gateway));
-        open.map(|(gateway, vids)| index.link_count(gateway, vids)).sum()
-    } else {
-        let mut forwarding: BTreeMap<&Name, VlanSet> = BTreeMap::new();
-        for trunk in site.ports.iter().filter(|port| port.kind == Kind::Trunk) {
-            forwarding.entry(&trunk.bridge).or_default().add(&trunk.forwarding);
-        }
-        forwarding.iter().map(|(gateway, vids)| index.link_count(gateway, vids)).sum()
-    };
-    u32::try_from(count).unwrap_or(u32::MAX)
+/// Whether the assignment asks for a lease for any of these VLANs.
+fn needs_lease(state: &Replicated, vlans: &Vids) -> bool {
+    let Some(assignments) = &state.assignments else { return false };
+    vlans.iter().any(|(gateway, vids)| {
+        assignments.gates_of(gateway).any(|(_, gate, of_gate)| {
+            assignments.needs_lease(gate.line) && !of_gate.intersection(vids).is_empty()
+        })
+    })
 }
 
 /// How many VLAN links lead to aggregations that this host shares with others and still takes frames from.
@@ -318,7 +310,7 @@ impl Agent {
         // A switch may send to a drained host until its links are out of use.
         let still =
             if self.is_drained(&self.cluster.state()) { shared_still(&self.shared) } else { 0 };
-        let forwarded = forwarded(&self.shared).max(still);
+        let forwarded = forwarding::link_count(&self.shared, &self.leases).max(still);
         self.cluster.report(Report {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             programmed: *programmed.borrow(),
@@ -333,12 +325,14 @@ impl Agent {
         });
     }
 
-    /// This host could forward VLANs that need a lease, and has none.
+    /// This host could forward VLANs that need a lease, has none, and does not forward them by its claims either.
     fn is_unleased(&self, state: &Replicated) -> bool {
         let me = state.members.by_name(&self.shared.host.name).map(|member| member.id);
         let lines = state.assignments.iter().flat_map(|rights| rights.leased());
         let has_part = lines.flat_map(Line::holders).any(|holder| Some(holder) == me);
-        has_part && self.cluster.leases().is_some_and(|leases| leases.overview().lease.is_none())
+        has_part
+            && self.cluster.leases().is_some_and(|leases| leases.overview().lease.is_none())
+            && !needs_lease(state, &forwarding::vlans(&self.shared, &self.leases))
     }
 
     /// Hands the control thread the revisions that the other members run.
@@ -366,7 +360,7 @@ impl Agent {
     /// back to them as soon as it may.
     fn hold(&mut self, state: &Replicated) {
         let is_drained = self.is_drained(state);
-        let is_quiet = is_drained && forwarded(&self.shared) == 0;
+        let is_quiet = is_drained && forwarding::link_count(&self.shared, &self.leases) == 0;
         self.quiet = if is_quiet { self.quiet.saturating_add(1) } else { 0 };
         // Other hosts send here until all of them have heard that another one forwards.
         let has_waited = LOOK.saturating_mul(self.quiet) >= self.leases.timing().drained_in_lag();
@@ -416,8 +410,10 @@ impl Agent {
         };
         let overview = self.cluster.leases().map(cluster::leases::Leases::overview);
         let pulse_gap_max = overview.as_ref().map(|overview| overview.held_up_max);
+        let coverage = self.cluster.coverage();
         // Pulses go another way than reports. And who takes no part in the cluster misses everybody.
         let may_miss_guards = self.cluster.trouble().is_none()
+            && !coverage.evidence.forwarding.values().any(|vlans| needs_lease(&state, vlans))
             && overview.as_ref().is_none_or(|overview| overview.lease.is_none());
         let Overview { view: members, paths, failed, committed, .. } =
             overview.map(Arc::unwrap_or_clone).unwrap_or_default();
@@ -465,7 +461,7 @@ impl Agent {
             unguarded: unguarded(&state),
             drained: drained(&state, now),
             weak: found.weak,
-            waiting: found.waiting,
+            waiting: still_waiting(found.waiting, &coverage),
             lost_guards: if may_miss_guards { found.lost_arbiters } else { Vec::new() },
             trial: state.trial.map(|trial| (trial.revision, left(trial.deadline.0))),
         };

@@ -3,6 +3,7 @@
 
 mod change_notes;
 pub mod cluster_agent;
+pub mod forwarding;
 pub mod interfaces;
 pub mod local_host;
 pub mod metrics;

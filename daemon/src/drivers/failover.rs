@@ -149,6 +149,15 @@ impl Keeper {
         self.ask(|gateway| gateway.leased(self.now()))
     }
 
+    /// Whether the deadline that the workers have for a cell is still ahead.
+    pub fn is_open(&self, cell: &Cell) -> bool {
+        let now = rte_rs::ticks();
+        now < match cell {
+            Cell::Trunk(interface) => self.live.lease(*interface),
+            Cell::Bum(lag) => self.live.lags().lag(lag).floods_until(),
+        }
+    }
+
     /// The timers of the current assignment.
     pub fn timing(&self) -> Timing {
         self.ask(Gateway::timing)

@@ -177,6 +177,11 @@ fn follow(
     };
     let (told, first) = tokio::sync::oneshot::channel();
     tokio::spawn(agent.run(told));
+    tokio::spawn(api::forwarding::report(
+        cluster.clone(),
+        Arc::clone(&engine.shared),
+        Arc::clone(&engine.leases),
+    ));
     tokio::spawn(certificates::watch(cluster.clone(), Arc::clone(&engine.shared)));
     async { drop(first.await) }
 }

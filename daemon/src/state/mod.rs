@@ -33,7 +33,7 @@ use bridge_model::compile::{HostView, Note, Numbering, Tables};
 use bridge_model::replicated::{RotationProgress, Waiting, WallTime};
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, Fid, MemberId, Name, Revision};
-use cluster::api::MemberRefusal;
+use cluster::api::{MemberRefusal, VlanFault};
 use cluster::inbox::Inbox;
 use cluster::security::expiry::Expiry;
 use fwd::counters::{CounterSlots, PastCounts, Snapshot};
@@ -106,6 +106,8 @@ pub struct Observed {
     pub refused: Option<(Revision, String)>,
     /// The cluster.
     pub cluster: ClusterView,
+    /// Linked VLANs without a forwarder, or with several.
+    pub vlan_faults: Vec<VlanFault>,
     /// How long takeovers by this host took.
     pub convergence: Convergence,
     /// Certificates of this host that have expired or soon will.

@@ -45,6 +45,7 @@ pub(super) fn fold(conditions: &mut [Condition], facts: Facts<'_>) {
     blame.lags();
     blame.ports();
     blame.vlans();
+    blame.vlans_down();
     blame.static_macs();
     let Blame { direct, .. } = blame;
     for condition in conditions {
@@ -279,6 +280,26 @@ impl<'a> Blame<'a> {
                     .or_else(|| missing.find_map(|host| self.silent(host)))
             }));
             self.explain(Reason::VlansWaiting, &format!("gatewayBridges/{gateway}"), cause);
+        }
+    }
+
+    fn vlans_down(&mut self) {
+        let site = self.facts.site;
+        for gateway in site.topology.gateway_bridges.keys() {
+            let object = format!("gatewayBridges/{gateway}");
+            if self.find(Reason::VlansDown, &object).is_none() {
+                continue;
+            }
+            let trunks = site.ports.iter().filter(|port| port.kind == Kind::Trunk);
+            let own = trunks.filter(|trunk| trunk.bridge == *gateway).find_map(|trunk| {
+                let blocks = [Reason::LoopCut, Reason::GuardShut];
+                self.port(trunk)
+                    .or_else(|| self.find_any(&blocks, &trunk.object().to_string()))
+                    .or_else(|| self.underlay())
+            });
+            let waiting = self.find(Reason::VlansWaiting, &object);
+            let cause = waiting.or(own).or_else(|| self.find(Reason::LeaseLost, HOST));
+            self.explain(Reason::VlansDown, &object, cause);
         }
     }
 

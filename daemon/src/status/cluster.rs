@@ -50,6 +50,9 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
             "its trunks are on several hosts, but none takes over from a host that crashes";
         add(Reason::NoFailover, &format!("gatewayBridges/{gateway}"), message.to_owned());
     }
+    for fault in &observed.vlan_faults {
+        add(fault.reason(), &fault.object(), fault.to_string());
+    }
     // Nor does it know who forwards by now.
     for waiting in view.waiting.iter().filter(|_| view.trouble.is_none()) {
         let gateway = format!("gatewayBridges/{}", waiting.gateway);

@@ -224,6 +224,7 @@ fn ports(shared: &Shared, site: &SiteView, observed: &Observed, list: &mut Vec<C
             // Where nobody forwards, that is what is to be known.
             PortState::Standby
                 if cluster::has_lost_lease(&observed.cluster)
+                    || observed.vlan_faults.iter().any(|one| one.gateway == port.bridge)
                     || observed.cluster.waiting.iter().any(|one| one.gateway == port.bridge) =>
             {
                 continue;

@@ -37,6 +37,7 @@ fn text(cluster: &Cluster, colour: Colour, wide: bool) -> String {
     let (name, tone) = match cluster.health() {
         Health::Ok => ("OK", Tone::Good),
         Health::Degraded => ("DEGRADED", Tone::Warning),
+        Health::Failed => ("FAILED", Tone::Bad),
         Health::Unavailable | Health::Unspecified => ("UNAVAILABLE", Tone::Bad),
     };
     let leader = match (cluster.leader.as_str(), cluster.leaderless.as_ref()) {

@@ -9,11 +9,12 @@ use bridge_model::topology::Failover;
 use bridge_model::types::{Name, Revision};
 use cluster_raft::node::NodeStatus;
 use cluster_security::expiry::Expiry;
+use failover::coverage::Coverage;
 use proto::replicated::member_role_number;
 use proto::v1;
 use proto::v1::cluster::Health;
 
-use super::super::{Backend, MemberRefusal, health, wire};
+use super::super::{Backend, MemberRefusal, VlanFault, health, still_waiting, wire};
 use super::{member_errors, redundancy};
 use crate::host::{Heard, SILENCE, stranded};
 
@@ -23,11 +24,20 @@ const BEHIND: u64 = 1000;
 /// The cluster as this member sees it; its own workers run `applied`.
 pub(super) fn cluster(backend: &dyn Backend, applied: Revision) -> v1::Cluster {
     let (state, status, reports) = (backend.state(), backend.status(), backend.reports());
-    let view = View { backend, state: &state, status: &status, reports: &reports, applied };
+    let coverage = &*backend.coverage();
+    let view =
+        View { backend, coverage, state: &state, status: &status, reports: &reports, applied };
     let mut members: Vec<_> = state.members.iter().map(|member| view.member(member)).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
     let votes = Votes::of(&members);
-    let (health, notes) = view.health(&members, &votes);
+    let (mut health, notes) = view.health(&members, &votes);
+    // Clients rely on UNAVAILABLE to tell that writes fail.
+    if coverage.has_failed() && health != Health::Unavailable {
+        health = Health::Failed;
+    }
+    let note =
+        |fault: &VlanFault| format!("{}: {fault} [{}]", fault.gateway, fault.reason().word());
+    let notes = VlanFault::all(coverage).iter().map(note).chain(notes).collect();
     v1::Cluster {
         cluster_id: state.cluster.to_string(),
         member: backend.options().name.to_string(),
@@ -97,6 +107,7 @@ impl Votes {
 
 struct View<'a> {
     backend: &'a dyn Backend,
+    coverage: &'a Coverage,
     state: &'a Replicated,
     status: &'a NodeStatus,
     reports: &'a BTreeMap<Name, Heard>,
@@ -156,7 +167,7 @@ impl View<'_> {
             announced_macs: self.backend.announced(member.id),
             reachable,
             drain: self.state.drained.get(&member.id).map(redundancy::to_wire),
-            forwarded_vlans: forwarded.filter(|_| reachable),
+            forwarded_vlans: if reachable { forwarded } else { self.sighted_links(&member.name) },
             takeovers: report.map(|report| report.takeovers).unwrap_or_default(),
         }
     }
@@ -198,6 +209,7 @@ impl View<'_> {
         // Whoever is cut off from the others cannot tell.
         let stranded = stranded(self.state, self.reports);
         let waiting = if is_stuck { Vec::new() } else { self.state.waiting(reaches, &stranded) };
+        let waiting = still_waiting(waiting, self.coverage);
         notes.extend(waiting.iter().map(|waiting| {
             let doubt = ", unless it is running and only cut off from the cluster";
             format!(
@@ -206,13 +218,7 @@ impl View<'_> {
                 if waiting.hosts.is_empty() { "" } else { doubt }
             )
         }));
-        let own = self.backend.own_report().refused.map(|(revision, why)| MemberRefusal {
-            member: self.backend.options().name.clone(),
-            revision,
-            why,
-        });
-        let refusals: Vec<_> =
-            own.into_iter().chain(MemberRefusal::of_others(self.state, self.reports)).collect();
+        let refusals = self.refusals();
         notes.extend(refusals.iter().map(ToString::to_string));
         let behind = |member: &&v1::ClusterMember| {
             member.reachable
@@ -226,6 +232,8 @@ impl View<'_> {
         let is_anyone_missing = members.iter().any(|member| !member.reachable);
         let said = [
             (Reason::RevisionRefused, true),
+            (Reason::VlansDown, !self.coverage.unforwarded.is_empty()),
+            (Reason::VlansDuplicated, !self.coverage.duplicated.is_empty()),
             (Reason::VlansWaiting, !waiting.is_empty()),
             (Reason::MemberSilent, is_anyone_missing),
             (Reason::NoLeader, is_stuck),
@@ -247,6 +255,23 @@ impl View<'_> {
             (false, false) => Health::Ok,
         };
         (health, notes)
+    }
+
+    fn refusals(&self) -> Vec<MemberRefusal> {
+        let own = self.backend.own_report().refused.map(|(revision, why)| MemberRefusal {
+            member: self.backend.options().name.clone(),
+            revision,
+            why,
+        });
+        own.into_iter().chain(MemberRefusal::of_others(self.state, self.reports)).collect()
+    }
+
+    /// How many VLAN links a host forwards, by the word of the gateways that hear it.
+    fn sighted_links(&self, host: &Name) -> Option<u32> {
+        let (vids, index) =
+            (self.coverage.evidence.forwarding.get(host)?, self.state.topology.index());
+        let count: usize = vids.iter().map(|(gateway, vids)| index.link_count(gateway, vids)).sum();
+        count.try_into().ok()
     }
 
     /// The members that answer, and report that all their tunnels are down.

@@ -1,0 +1,78 @@
+//! Puts a member's verdict on the linked VLANs into words.
+
+use std::fmt;
+
+use bridge_model::catalog::condition::Reason;
+use bridge_model::replicated::Waiting;
+use bridge_model::topology::VlanSet;
+use bridge_model::types::Name;
+use failover::coverage::Coverage;
+use proto::v1;
+
+/// VLANs of one gateway bridge that have no forwarder, or several.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct VlanFault {
+    /// The gateway bridge.
+    pub gateway: Name,
+    /// The VLANs.
+    pub vids: VlanSet,
+    /// The hosts that forward them.
+    pub forwarders: Vec<Name>,
+}
+
+impl VlanFault {
+    /// The faults of a verdict.
+    pub fn all(coverage: &Coverage) -> Vec<Self> {
+        let faults =
+            coverage.unforwarded.iter().chain(&coverage.duplicated).map(|(gateway, vids)| {
+                let forwarders = coverage.forwarders(gateway, vids).into_iter().cloned().collect();
+                Self { gateway: gateway.clone(), vids: vids.clone(), forwarders }
+            });
+        faults.collect()
+    }
+
+    /// The code of its condition.
+    pub const fn reason(&self) -> Reason {
+        if self.forwarders.is_empty() { Reason::VlansDown } else { Reason::VlansDuplicated }
+    }
+
+    /// The object of its condition.
+    pub fn object(&self) -> String {
+        format!("gatewayBridges/{}", self.gateway)
+    }
+}
+
+impl fmt::Display for VlanFault {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        let noun = if self.vids.len() == 1 { "VLAN" } else { "VLANs" };
+        if self.forwarders.is_empty() {
+            return write!(f, "no gateway forwards {noun} {}", self.vids);
+        }
+        let hosts: Vec<&str> = self.forwarders.iter().map(Name::as_str).collect();
+        write!(f, "{} each forward {noun} {}", hosts.join(" and "), self.vids)
+    }
+}
+
+impl From<VlanFault> for v1::Condition {
+    fn from(fault: VlanFault) -> Self {
+        let reason = fault.reason();
+        Self {
+            severity: v1::condition::Severity::Error.into(),
+            reason: reason.word().to_owned(),
+            object: fault.object(),
+            message: fault.to_string(),
+            effect: reason.effect().to_owned(),
+            remedy: reason.remedy().to_owned(),
+            ..Self::default()
+        }
+    }
+}
+
+/// Removes the VLANs that some host forwards, although by the assignment they are `waiting`.
+pub fn still_waiting(mut waiting: Vec<Waiting>, coverage: &Coverage) -> Vec<Waiting> {
+    waiting.retain_mut(|one| {
+        one.vids = coverage.without_forwarded(&one.gateway, &one.vids);
+        !one.vids.is_empty()
+    });
+    waiting
+}

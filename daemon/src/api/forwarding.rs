@@ -1,0 +1,82 @@
+//! Tells the cluster which VLANs the workers forward, and which other gateways this host hears.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bridge_model::types::{InterfaceId, Name};
+use cluster::api::VlanFault;
+use cluster::host::Cluster;
+use failover::Vids;
+use failover::coverage::{DataPlane, FRESH, Sightings, trunk_hosts};
+use failover::gateway::Host;
+use wire::bfd::State;
+
+use crate::drivers::failover::Keeper;
+use crate::state::Shared;
+use crate::state::workers::WorkerView;
+use crate::status::STALLED;
+
+/// Time between two samples.
+const INTERVAL: Duration = Duration::from_millis(250);
+
+/// Runs apart from the cluster agent, which waits for compiles: a stale sample would hide an outage.
+pub async fn report(cluster: Cluster, shared: Arc<Shared>, keeper: Arc<Keeper>) {
+    loop {
+        cluster.report_sightings(sightings(&cluster, &shared, &keeper));
+        shared.observed.lock().vlan_faults = VlanFault::all(&cluster.coverage());
+        tokio::time::sleep(INTERVAL).await;
+    }
+}
+
+/// The linked VLANs that the workers forward at this instant.
+pub(super) fn vlans(shared: &Shared, keeper: &Keeper) -> Vids {
+    let site = shared.site();
+    let (failed_over, is_cut_off) =
+        keeper.ask(|gateway| (gateway.failed_over(), gateway.is_cut_off()));
+    let plane = DataPlane {
+        host: Host { topology: &site.topology, view: &site.view },
+        tables: &site.tables,
+        failed_over: &failed_over,
+        stalled: &stalled_interfaces(shared),
+        is_cut_off,
+    };
+    plane.forwarded(|cell| keeper.is_open(cell))
+}
+
+/// The number of their VLAN links.
+pub(super) fn link_count(shared: &Shared, keeper: &Keeper) -> u32 {
+    let (vlans, index) = (vlans(shared, keeper), shared.site().topology.index());
+    let count: usize = vlans.iter().map(|(gateway, vids)| index.link_count(gateway, vids)).sum();
+    u32::try_from(count).unwrap_or(u32::MAX)
+}
+
+fn stalled_interfaces(shared: &Shared) -> Vec<InterfaceId> {
+    let (now, interfaces) = (rte_rs::ticks(), shared.interfaces.all());
+    let is_stalled =
+        |worker: &WorkerView| worker.time_of(now.saturating_sub(worker.turned_at())) >= STALLED;
+    let stalled = shared.workers.iter().enumerate().filter(|(_, worker)| is_stalled(worker));
+    let polled = stalled
+        .flat_map(|(at, _)| interfaces.iter().filter(move |(_, one)| one.workers.contains(&at)));
+    polled.map(|(id, _)| id).collect()
+}
+
+fn sightings(cluster: &Cluster, shared: &Shared, keeper: &Keeper) -> Sightings {
+    let (state, protocols) = (cluster.state(), shared.protocols.get());
+    let has_reported = |host: &Name| {
+        let heard = state.members.by_name(host).and_then(|member| cluster.report_of(member));
+        heard.is_some_and(|heard| heard.age < FRESH)
+    };
+    let answers_bfd = |host: &Name| {
+        let session = protocols.peer(host).and_then(|peer| peer.bfd.as_ref());
+        session.is_some_and(|session| session.state == State::Up)
+    };
+    let mut sightings = Sightings::new();
+    for host in trunk_hosts(&state.topology) {
+        if *host == shared.host.name {
+            sightings.insert(host.clone(), Some(vlans(shared, keeper)));
+        } else if has_reported(host) || answers_bfd(host) {
+            sightings.insert(host.clone(), None);
+        }
+    }
+    sightings
+}
