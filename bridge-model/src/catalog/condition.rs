@@ -96,7 +96,7 @@ conditions! {
         remedy: "Correct the site file (`sluice check -f FILE` shows the mistakes) and load it with `systemctl reload sluiced` (SIGHUP), or delete it to have it written again from the cluster's store.";
     NodeFileRefused = "NODE_FILE_REFUSED", Error,
         meaning: "A reload did not apply the node file: it has mistakes, looks empty or cut off, exceeds a limit, or lacks an interface that the site uses.",
-        effect: "The gateway keeps its previous interfaces. A restart would read the file as it is: with mistakes it fails, and with ports over a limit the host forwards nothing.",
+        effect: "The gateway keeps its previous interfaces. A restart would read the file as it is: with mistakes it fails, and ports over a limit are left out.",
         remedy: "Do what the message says, then run `sluice interface reload`.";
     AddedInterfacesDamaged = "ADDED_INTERFACES_DAMAGED", Error,
         meaning: "The file in the state folder that keeps the interfaces of `sluice interface add` could not be read at start-up.",
@@ -104,10 +104,10 @@ conditions! {
         remedy: "Repair the file or move it away, then run `sluice interface reload`.",
         details: "sluiced does not write to the file while it is damaged. See docs/ops/interfaces.md.";
     RevisionRefused = "REVISION_REFUSED", Error,
-        meaning: "The cluster has committed a revision that cannot run on this host.",
-        effect: "This host runs an older revision, or none if the message says so; other hosts may run the newer one.",
+        meaning: "The cluster has committed a revision that this host cannot run in full.",
+        effect: "This host runs what the message says: the part that fits, an older revision, or nothing. If it lacks VLANs, other gateways forward in its place where they can.",
         remedy: "Change what the message names, or roll back: `sluice rollback REVISION`.",
-        details: "The revision is valid for the site and for the member that checked it, but this host lacks something that it needs. If the site is over a limit, `sluice check -f FILE` on an export shows by how much, and one change must remove the whole excess. The condition clears when a later revision runs here.";
+        details: "The revision is valid for the site and for the member that checked it, but this host lacks something that it needs. If the site is over a limit, `sluice check -f FILE` on an export shows by how much. The condition clears when the whole site runs here. See docs/ops/limits.md.";
     StoreUnavailable = "STORE_UNAVAILABLE", Error,
         meaning: "This member cannot use its copy of the cluster's store.",
         effect: "Forwarding continues with the last revision. This host refuses changes and does not vote.",
@@ -291,7 +291,7 @@ conditions! {
         details: "It is raised after three seconds, or longer with slow fail-over timers. The underlay is a path between gateways of release 0.3.0 or later that share a tunnel zone.";
     MemberRefuses = "MEMBER_REFUSES", Warning,
         meaning: "Another member cannot run a revision that the cluster has committed.",
-        effect: "That member forwards with an older revision, and later changes do not reach its ports.",
+        effect: "That member runs only a part of the revision, or an older one.",
         remedy: "Change what the message names, or roll back: `sluice rollback REVISION`. `sluice status` on that member says more.";
     CertificateExpiring = "CERTIFICATE_EXPIRING", Warning,
         meaning: "A certificate or CA that this host uses expires soon.",

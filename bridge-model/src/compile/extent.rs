@@ -210,6 +210,7 @@ pub(super) fn has_same_structure(old: Inputs<'_>, site: &Topology, view: &HostVi
         lags_left,
         withdrawn_trunks,
         verdicts: _,
+        left_out,
         peers_down: _,
         quarantine: _,
         path_mtus: _,
@@ -225,6 +226,7 @@ pub(super) fn has_same_structure(old: Inputs<'_>, site: &Topology, view: &HostVi
         && (gateway_bridges, lags, trunks) == (&site.gateway_bridges, &site.lags, &site.trunks)
         && (host, interfaces, system_id) == (&view.host, &view.interfaces, &view.system_id)
         && (lags_up, lags_left) == (&view.lags_up, &view.lags_left)
+        && *left_out == view.left_out
         && (passed_over, withdrawn_trunks) == (&view.passed_over, &view.withdrawn_trunks)
         && old_leases == new_leases
 }
@@ -244,7 +246,7 @@ fn is_same_endpoint(was: Option<&Tunnel>, is: Option<&Tunnel>) -> bool {
 }
 
 /// The gateway bridges with a trunk on `host`.
-fn gateways_of<'a>(site: &'a Topology, host: &Name) -> BTreeSet<&'a Name> {
+pub(super) fn gateways_of<'a>(site: &'a Topology, host: &Name) -> BTreeSet<&'a Name> {
     let trunks = site.trunks.values();
     let here = trunks.filter(|trunk| site.links_of_trunk(trunk).iter().any(|on| on.host == *host));
     here.map(|trunk| &trunk.gateway_bridge).collect()

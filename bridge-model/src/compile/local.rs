@@ -133,7 +133,7 @@ impl<'a> Local<'a> {
             .zip(0_u16..)
             .map(|(interface, index)| (&interface.name, InterfaceId(index)))
             .collect();
-        for trunk in topology.trunks.values() {
+        for trunk in topology.trunks.values().filter(|one| !view.left_out.has_trunk(one)) {
             let links = topology.links_of_trunk(trunk).iter();
             let interfaces: Vec<InterfaceId> =
                 links.filter_map(|b| local.resolve(&ids, b, Kind::Trunk, &trunk.name)).collect();
@@ -165,6 +165,7 @@ impl<'a> Local<'a> {
             .index
             .ports_of_host(&view.host)
             .map(|port| &topology.access_ports[port])
+            .filter(|port| !view.left_out.bridges.contains(&port.bridge))
             .collect();
         ports.sort_by_key(|port| &port.name);
         for port in ports {
@@ -186,14 +187,18 @@ impl<'a> Local<'a> {
                 });
             }
         }
-        for bridge in &extent.bridges {
-            let links: Vec<&VlanLink> = local.links_of_bridge(bridge).collect();
-            let ids = (1..=SegmentId::MAX.0).map(SegmentId);
-            local.segments.extend(links.iter().map(|link| &link.key).zip(ids));
-            local.links.extend(links.into_iter().map(|link| (&link.key, link)));
-        }
+        local.add_links();
         local.elect(elected);
         local
+    }
+
+    fn add_links(&mut self) {
+        for bridge in self.extent.bridges.difference(&self.view.left_out.bridges) {
+            let links: Vec<&VlanLink> = self.links_of_bridge(bridge).collect();
+            let ids = (1..=SegmentId::MAX.0).map(SegmentId);
+            self.segments.extend(links.iter().map(|link| &link.key).zip(ids));
+            self.links.extend(links.into_iter().map(|link| (&link.key, link)));
+        }
     }
 
     /// The VLAN links of a bridge, ascending.

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
-use super::{Learned, Verdicts};
+use super::{Learned, LeftOut, Verdicts};
 use crate::assignment::{Assignment, Assignments};
 use crate::catalog::reason::DropReason;
 use crate::replicated::NodeId;
@@ -116,6 +116,8 @@ pub struct HostView {
     /// Trunks whose switch port passes nothing, as trunk probes have found. They are as good as without carrier, but
     /// still take control frames.
     pub withdrawn_trunks: BTreeSet<Name>,
+    /// The parts of the site that exceed a limit of this host.
+    pub left_out: LeftOut,
     /// By port: what loop detection and the guards have blocked. Where a loop is blocked nobody else forwards in its
     /// place: there it would be the same one.
     pub shut: BTreeMap<Name, Shut>,
@@ -162,6 +164,7 @@ impl HostView {
             lags_up: BTreeSet::new(),
             lags_left: BTreeSet::new(),
             withdrawn_trunks: BTreeSet::new(),
+            left_out: LeftOut::default(),
             shut: BTreeMap::new(),
             fabric: Arc::default(),
         }

@@ -110,7 +110,10 @@ fn findings_text(findings: &[Finding<'_>], colour: Colour, wide: bool) -> String
 
 fn text(status: &Status, colour: Colour, wide: bool) -> String {
     let (word, tone) = health(status);
-    let applied = if status.revision == status.applied_revision {
+    let is_refused = status.conditions.iter().any(|one| one.reason == "REVISION_REFUSED");
+    let applied = if is_refused {
+        "not the whole site".to_owned()
+    } else if status.revision == status.applied_revision {
         "programmed".to_owned()
     } else {
         format!("workers run {}", status.applied_revision)

@@ -158,7 +158,13 @@ fn hosts_behind(here: &Status, members: &[ClusterMember], wanted: u64) -> Vec<Ho
         last_heard: member.last_heard,
         refusal: refusal("MEMBER_REFUSES", &format!("members/{}", member.name)),
     });
-    [own].into_iter().chain(others).filter(|host| !host.programmed).collect()
+    // A host that leaves out a part of the revision reports its number all the same.
+    let is_partial = |host: &HostProgress| {
+        host.refusal.contains(&format!("revision {}:", host.applied_revision))
+    };
+    let behind =
+        [own].into_iter().chain(others).filter(|host| !host.programmed || is_partial(host));
+    behind.map(|host| HostProgress { programmed: false, ..host }).collect()
 }
 
 /// One line for each of the first hosts that are behind; those that refuse come first.
@@ -170,7 +176,7 @@ fn reasons(behind: &[HostProgress]) -> Vec<String> {
         let why = match (host.refusal.as_str(), &host.last_heard) {
             ("", None) => String::new(),
             ("", Some(heard)) => format!(", last heard {} ago", span(Some(heard))),
-            (refusal, _) => format!(" and refuses a newer one: {}", Escaped(refusal)),
+            (refusal, _) => format!(", not the whole site: {}", Escaped(refusal)),
         };
         format!("{} runs revision {}{why}", host.host, host.applied_revision)
     };
@@ -181,6 +187,20 @@ fn reasons(behind: &[HostProgress]) -> Vec<String> {
 #[cfg(test)]
 mod tests {
     use super::*;
+
+    #[test]
+    fn a_host_that_runs_a_part_of_the_revision_is_not_programmed() {
+        let condition = proto::v1::Condition {
+            reason: "REVISION_REFUSED".to_owned(),
+            object: "host".to_owned(),
+            message: "revision 5: the host runs all but bridges/t7".to_owned(),
+            ..Default::default()
+        };
+        let status =
+            Status { applied_revision: 5, conditions: vec![condition], ..Status::default() };
+
+        assert_eq!(hosts_behind(&status, &[], 5).len(), 1);
+    }
 
     #[test]
     fn a_host_that_refuses_the_revision_is_named_with_its_reason_wherever_one_waits() {
@@ -209,7 +229,7 @@ mod tests {
 
             assert_eq!(
                 reasons(&hosts_behind(&status, &members, 5)),
-                ["b runs revision 4 and refuses a newer one: too many bridges"]
+                ["b runs revision 4, not the whole site: too many bridges"]
             );
             assert_eq!(hosts_behind(&status, &members, 4), []);
         }

@@ -34,7 +34,7 @@ pub(super) fn probe(conditions: &[Condition]) -> (StatusCode, String) {
     (StatusCode::SERVICE_UNAVAILABLE, format!("{word}: {}\n", reasons.join(" ")))
 }
 
-/// A member that cannot run a revision, and so stays at an older one.
+/// A member that cannot run a revision in full.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct MemberRefusal {
     /// The member.
@@ -61,7 +61,7 @@ impl MemberRefusal {
 impl fmt::Display for MemberRefusal {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let Self { member, revision, why } = self;
-        write!(f, "{member} cannot run revision {revision} and stays at an older one: {why}")
+        write!(f, "{member} cannot run revision {revision}: {why}")
     }
 }
 

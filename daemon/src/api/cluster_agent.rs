@@ -303,7 +303,7 @@ impl Agent {
     fn report(&self, programmed: &watch::Receiver<Revision>) {
         let observed = self.shared.observed.lock();
         let (refused, takeovers) = (observed.refused.clone(), observed.convergence.takeovers());
-        let findings = Some(observed.findings.clone());
+        let (findings, runs_all_vlans) = (Some(observed.findings.clone()), observed.runs_all_vlans);
         drop(observed);
         // Of the state that is looked at from here on.
         let applied = self.cluster.status().applied_index;
@@ -315,6 +315,7 @@ impl Agent {
             version: env!("CARGO_PKG_VERSION").to_owned(),
             programmed: *programmed.borrow(),
             refused,
+            runs_all_vlans,
             applied,
             forwarded: Some(forwarded),
             takeovers,

@@ -72,21 +72,7 @@ impl Control {
                 self.protection.enter(self.shared.now(), entering, before);
                 self.view.shut = self.protection.blocked();
             }
-            let job = Job { site, view: &self.view, epoch: self.publisher.next_epoch() };
-            let prepared = self.compiler.revision(job).inspect_err(|failure| {
-                let mut why = failure.message.clone();
-                if *running.topology == Topology::default() {
-                    why.push_str("; until then the host forwards nothing");
-                }
-                let refused = Some((revision, why));
-                let before =
-                    std::mem::replace(&mut self.shared.observed.lock().refused, refused.clone());
-                if before != refused {
-                    let why = &failure.message;
-                    tracing::error!(%revision, why, "the revision cannot run on this host");
-                }
-            })?;
-            match prepared {
+            match self.compile_what_fits(site, revision)? {
                 Some(prepared) => self.publish(prepared, revision, began, Some(Cause::SiteChange)),
                 None => self.renumber(&running, site, revision),
             }
@@ -94,7 +80,7 @@ impl Control {
             let message = format!("site changed to revision {revision}: {differences} {objects}");
             self.shared.events.record(events::Event::new(EventType::SiteChanged, "host", message));
         }
-        self.shared.observed.lock().refused = None;
+        self.note_installed();
         self.site_file.schedule(site, revision, text);
         self.copy_if_due();
         Ok(())
@@ -131,7 +117,7 @@ impl Control {
     /// Publishes the same site again, because the host or the MAC table has changed. What was learned
     /// in `void` is forgotten.
     pub(super) fn republish(&mut self, void: &[Scope]) {
-        if let Err(error) = self.try_republish(void) {
+        if let Err(error) = self.try_republish(void).or_else(|why| self.republish_less(void, why)) {
             tracing::error!(%error, "cannot recompile the site");
         }
     }

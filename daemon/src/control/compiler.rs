@@ -6,7 +6,7 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::compile::{Compilation, HostView, Numbering, Scope};
+use bridge_model::compile::{Compilation, HostView, LeftOut, Numbering, Scope, fit};
 use bridge_model::topology::Topology;
 use bridge_model::types::{Epoch, Fid, MemberId};
 use fwd::counters::CounterSlots;
@@ -98,6 +98,17 @@ impl Compiler {
             return Ok(None);
         }
         self.build(job, draft).map(Some)
+    }
+
+    /// What this host has to leave out to run the site, if that helps.
+    pub(super) fn fit(&mut self, job: Job<'_>) -> Option<LeftOut> {
+        fit(job.site, job.view, &self.numbering, |tables| {
+            let learning = self.shared.learning.lock();
+            let parts =
+                learning.learner.image_parts(job.epoch, &mut self.slots, self.ticks_per_second);
+            drop(learning);
+            Image::build(tables, parts).is_ok()
+        })
     }
 
     /// Compiles the running site again, so that the MACs learned in `void` are forgotten.

@@ -14,6 +14,7 @@ mod flapping;
 mod handle;
 mod hotplug;
 mod housekeeping;
+mod limits;
 mod links;
 mod lldp;
 mod peers;
@@ -46,6 +47,7 @@ use self::handle::{Command, Install, QUEUE};
 pub use self::hotplug::FirstInterfaces;
 use self::hotplug::Hotplug;
 use self::housekeeping::Housekeeping;
+use self::limits::Shortfall;
 use self::links::LinkPoller;
 use self::lldp::Lldp;
 pub use self::protection::PortProtection;
@@ -119,6 +121,7 @@ struct Control {
     /// The facts of this host that the next compile reads. The parts keep them up to date.
     view: HostView,
     compiler: Compiler,
+    shortfall: Shortfall,
     publisher: Publisher,
     site_file: SiteFile,
     protection: PortProtection,
@@ -149,6 +152,7 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
     let control = Control {
         shared: shared(),
         view: parts.view,
+        shortfall: Shortfall::default(),
         compiler: Compiler::new(shared(), parts.numbering, parts.slots, parts.ticks_per_second),
         publisher,
         reuse: Reuse::new(parts.store.reuse_marker().into()),
@@ -282,6 +286,7 @@ impl Control {
         self.follow_peers();
         self.follow_fabric();
         self.follow_learner();
+        self.retry_whole_site(now);
         self.follow_workers(now);
         self.follow_reuse(now);
         self.follow_announcements();

@@ -33,6 +33,7 @@ pub struct Keeper {
     gateway: PriorityMutex<Gateway>,
     live: Arc<Live>,
     is_controller_down: Arc<AtomicBool>,
+    lacks_vlans: AtomicBool,
     ticks_per_second: u64,
     /// From the heartbeat thread to the protocol thread.
     digests: Inbox<FrameDigest>,
@@ -60,6 +61,7 @@ impl Keeper {
             gateway,
             live,
             is_controller_down: Arc::clone(&shared.fabric.is_down),
+            lacks_vlans: AtomicBool::new(false),
             ticks_per_second,
             digests: Inbox::default(),
             trunk_reports: Inbox::default(),
@@ -81,9 +83,14 @@ impl Keeper {
             .tell(Order::Attach(Box::new(Reports { keeper: Arc::clone(self), now: self.now() })));
     }
 
-    /// Whether the host has a controller that is down.
-    pub fn is_controller_down(&self) -> bool {
-        self.is_controller_down.load(Ordering::Relaxed)
+    /// Whether the host should forward only if no other gateway can: its controller is down, or it lacks VLANs.
+    pub fn is_last_resort(&self) -> bool {
+        self.is_controller_down.load(Ordering::Relaxed) || self.lacks_vlans.load(Ordering::Relaxed)
+    }
+
+    /// Notes whether the trunks in the tables lack VLANs that the site gives them.
+    pub fn set_lacks_vlans(&self, lacks_vlans: bool) {
+        self.lacks_vlans.store(lacks_vlans, Ordering::Relaxed);
     }
 
     /// Connects the gateway to the takeover thread.

@@ -92,7 +92,8 @@ impl Loaded {
         Ok(Self { topology, fingerprint, copy, revision, file, has_store })
     }
 
-    /// Runs `build` on the site. A valid site that cannot run here counts as a mistake in `file`.
+    /// Runs `build` on the site. A valid site that cannot run here counts as a mistake in `file`, unless that
+    /// is a copy of the stored site: the host then runs as much of the store's revision as fits.
     ///
     /// # Errors
     /// It cannot run here, and there is no store.
@@ -102,8 +103,12 @@ impl Loaded {
         build: impl Fn(&Topology) -> Result<T, Failure>,
     ) -> Result<T, Ending> {
         build(&self.topology).or_else(|why| {
-            let refused = Self::refused(&format!("{file}: {why}"), self.has_store)?;
-            *self = Self { copy: self.copy, ..refused };
+            let empty = if self.has_store && self.copy.is_some() {
+                Self::none(FileState::InForce, true)
+            } else {
+                Self::refused(&format!("{file}: {why}"), self.has_store)?
+            };
+            *self = Self { copy: self.copy, ..empty };
             build(&self.topology).map_err(|why| Ending::new(Exit::Invalid, &why))
         })
     }

@@ -104,6 +104,8 @@ pub struct Observed {
     pub state_error: Option<String>,
     /// The newest revision of the cluster that cannot run here, and why, if so.
     pub refused: Option<(Revision, String)>,
+    /// The host has left out parts of that revision, but no trunk or linked VLAN.
+    pub runs_all_vlans: bool,
     /// The cluster.
     pub cluster: ClusterView,
     /// Linked VLANs without a forwarder, or with several.

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use bridge_model::catalog::reason::DropReason;
-use bridge_model::compile::{Class, HostView, Link, Tables, TaggedClasses};
+use bridge_model::compile::{Class, HostView, LeftOut, Link, Tables, TaggedClasses};
 use bridge_model::topology::{AdminState, Binding, Kind, Lag, ObjectRef, Topology, VlanSet};
 use bridge_model::types::{Fid, InterfaceId, Name, VlanId};
 
@@ -18,7 +18,7 @@ pub enum PortState {
     AdminDown,
     /// Its interface has no carrier.
     LinkDown,
-    /// Its interface is missing from the node file, or from the machine.
+    /// Its interface is missing from the node file, or from the machine, or the host has no room for it.
     Waiting,
     /// This host has shut it by itself: a loop, or a guard.
     Shut,
@@ -128,6 +128,13 @@ pub fn local(
         })
     });
     let mut ports: Vec<_> = trunks.chain(accesses).collect();
+    for port in &mut ports {
+        let LeftOut { bridges, gateway_bridges } = &view.left_out;
+        let left_out = if port.kind == Kind::Trunk { gateway_bridges } else { bridges };
+        if left_out.contains(&port.bridge) {
+            port.state = PortState::Waiting;
+        }
+    }
     ports.sort_by(|a, b| a.name.cmp(&b.name));
     ports
 }

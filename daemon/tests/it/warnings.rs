@@ -141,7 +141,7 @@ fn an_interface_whose_port_does_not_fit_is_refused_until_the_site_is_repaired() 
 }
 
 #[test]
-fn a_host_that_starts_with_too_many_ports_says_so_and_takes_the_repair() {
+fn a_host_that_starts_with_too_many_ports_runs_those_that_fit_and_takes_the_repair() {
     let (mut gateway, client) = start("gw-b", &interfaces(0..7), Some(&transparent_on_b(8)));
     client.wait_programmed(apply(&client, "bridges: [{name: web}]").unwrap().revision);
     gateway.signal(Signal::SIGTERM);
@@ -152,11 +152,13 @@ fn a_host_that_starts_with_too_many_ports_says_so_and_takes_the_repair() {
     let client = gateway.start();
 
     let message = wait_for("the refusal", || client.message_of("REVISION_REFUSED"));
-    assert!(message.ends_with("the host forwards nothing"), "{message}");
+    assert!(message.contains("runs all but bridges/t7 ("), "{message}");
+    client.wait_forwarding(7);
+    assert_eq!(client.message_of("SITE_REFUSED"), None);
     assert_eq!(client.message_of("HOST_UNKNOWN"), None);
     apply(&client, "bridges: [{name: t7}]").unwrap();
     client.wait_forwarding(8);
-    wait_for("the new site file", || client.message_of("SITE_REFUSED").is_none().then_some(()));
+    wait_for("the whole site", || client.message_of("REVISION_REFUSED").is_none().then_some(()));
     assert!(fs::read_to_string(gateway.site()).unwrap().contains("web"));
     gateway.stop();
 }

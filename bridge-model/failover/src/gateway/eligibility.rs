@@ -22,7 +22,8 @@ pub struct Underlay<'a> {
     pub peers: &'a [Peer<'a>],
     /// Some peer has no BFD or a session that is up. After a restart a peer drops our frames until then.
     pub is_answered: bool,
-    /// Down if the host has a controller, and external VTEPs do not know of the host.
+    /// Down if the host has a controller, and external VTEPs do not know of the host. Also down if its tables lack
+    /// VLANs of the site: either way it forwards only as a last resort.
     pub controller: Link,
 }
 
@@ -256,6 +257,7 @@ pub(super) fn unusable(host: Host<'_>, uplink: Link) -> BTreeSet<Name> {
                 && !view.withdrawn_trunks.contains(&trunk.name);
         }
     }
+    usable.extend(view.left_out.gateway_bridges.iter().map(|name| (name, false)));
     usable.into_iter().filter(|(_, usable)| !usable).map(|(name, _)| name.clone()).collect()
 }
 

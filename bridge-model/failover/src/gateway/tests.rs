@@ -481,3 +481,14 @@ fn of_gateways_that_have_all_lost_the_underlay_one_goes_on() {
     assert!(!is_isolated("gw-a", Link::Up) && !is_isolated("gw-b", Link::Up), "who notices last");
     assert!(!is_isolated("gw-a", Link::Down) && is_isolated("gw-b", Link::Down), "both at once");
 }
+
+#[test]
+fn a_host_that_runs_no_site_can_use_no_segment() {
+    let Bench { topology: refused, mut view, .. } = Bench::new();
+    let topology = &Topology::default();
+    view.left_out.add_refused(&refused, topology, &view.host);
+    assert_eq!(
+        eligibility::unusable(Host { topology, view: &view }, Link::Up),
+        [name("gw")].into()
+    );
+}

@@ -254,6 +254,7 @@ async fn check(
         };
         return Err(refusal(host, "no host would forward", &dark, &format!("{remedy}{or}")));
     }
+    check_successors(backend, state, (host, or))?;
     let backed = async {
         while !unbacked(backend, host.id).is_empty() {
             tokio::time::sleep(LOOK).await;
@@ -271,6 +272,25 @@ async fn check(
         ));
     }
     Ok(())
+}
+
+/// Refuses if some VLAN would be left to hosts that cannot run the site.
+fn check_successors(
+    backend: &dyn Backend,
+    state: &Replicated,
+    (host, or): (&Member, &str),
+) -> Result<(), Failure> {
+    let is_able = |other: &Name| {
+        is_there(backend, other) && !report(backend, other).is_some_and(|said| said.lacks_vlans())
+    };
+    let dark = state.dark_without(&host.name, |other| *other == host.name || is_able(other));
+    if dark.is_empty() {
+        return Ok(());
+    }
+    let remedy = format!(
+        "the other gateways cannot run the site; repair what `sluice cluster status` names{or}"
+    );
+    Err(refusal(host, "no host would forward", &dark, &remedy))
 }
 
 fn refusal(host: &Member, what: &str, vlans: &Vlans, remedy: &str) -> Failure {

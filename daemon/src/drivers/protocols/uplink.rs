@@ -58,7 +58,7 @@ impl Uplink {
         let reaches_peer =
             !self.has_bfd && peers.clone().any(|peer| peer.is_up) || !Peer::are_lost(peers.clone());
         let has_started = self.was_answered || table.peers.is_empty();
-        let controller = if keeper.is_controller_down() { Link::Down } else { Link::Up };
+        let controller = if keeper.is_last_resort() { Link::Down } else { Link::Up };
         let is_healthy = has_started && controller == Link::Up && !is_dark && reaches_peer;
         if std::mem::replace(&mut self.is_healthy, is_healthy) && is_healthy && self.hold.is_none()
         {
