@@ -3,6 +3,8 @@
 //! A new forwarder announces the overlay's MACs to the fabric, and the fabric's MACs to external VTEPs. A host that was
 //! fenced or cut off announces its own VMs through the other gateways, which have forgotten them.
 
+mod recent;
+
 use std::cell::OnceCell;
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,6 +12,7 @@ use bridge_model::compile::{Domain, Member, MemberRoute, Numbering, Place, Table
 use bridge_model::topology::{LinkKey, Topology, VlanLink, VlanSet};
 use bridge_model::types::{Fid, MemberId, Name};
 
+pub use self::recent::{RecentMac, RecentMacs, Whereabouts};
 use crate::Vids;
 use crate::gateway::{Host, Round};
 
@@ -99,15 +102,20 @@ impl<'a> Plan<'a> {
         plan
     }
 
+    fn is_gained(&self, key: &LinkKey) -> bool {
+        self.gained.get(&key.gateway_bridge).is_some_and(|vids| vids.contains(key.vid))
+    }
+
+    fn listeners(&self, fid: Fid) -> Option<&Listeners> {
+        self.listeners.get(fid.index())?.get_or_init(|| self.listeners_of(fid)).as_ref()
+    }
+
     /// `None` if no VLAN of this domain was gained.
     fn listeners_of(&self, fid: Fid) -> Option<Listeners> {
         let Site { topology, numbering, tables } = self.site;
         let (domain @ Domain::Bridge(bridge), _) = numbering.domain_of(fid)? else { return None };
         let (table, index) = (tables.fids.get(fid.index())?, topology.index());
-        let is_gained = |key: &&LinkKey| {
-            self.gained.get(&key.gateway_bridge).is_some_and(|vids| vids.contains(key.vid))
-        };
-        let mut links = index.links_of_bridge(bridge).filter(is_gained).peekable();
+        let mut links = index.links_of_bridge(bridge).filter(|key| self.is_gained(key)).peekable();
         links.peek()?;
         let number = |place| numbering.member_of(domain, &place);
         // While its trunk is down, a segment is behind another host, which would take the MACs for VMs of this one.
@@ -142,14 +150,32 @@ impl<'a> Plan<'a> {
 
     /// Who hears of a MAC behind this bridge port because VIDs were gained.
     pub fn for_gained(&self, fid: Fid, member: MemberId) -> Option<Audience<'_>> {
-        let Listeners { trunks, vteps } =
-            self.listeners.get(fid.index())?.get_or_init(|| self.listeners_of(fid)).as_ref()?;
+        let Listeners { trunks, vteps } = self.listeners(fid)?;
         if trunks.contains(&member) {
             return (!vteps.is_empty()).then_some(Audience::Tunnels(vteps));
         }
         // The MACs of other segments are left to their own forwarders.
         let is_in_overlay = self.site.numbering.locate(fid, member)?.vid.is_none();
         is_in_overlay.then_some(Audience::Fabric(trunks))
+    }
+
+    /// The learning domain of a MAC that is not in the MAC table, and who hears of it because VIDs were gained.
+    pub fn for_recent(&self, mac: &RecentMac) -> Option<(Fid, Audience<'_>)> {
+        let fid = self.site.numbering.fid_of(&Domain::Bridge(mac.bridge.clone()))?;
+        let Listeners { trunks, vteps } = self.listeners(fid)?;
+        match mac.whereabouts {
+            Whereabouts::Overlay => Some((fid, Audience::Fabric(trunks))),
+            Whereabouts::Vlan(vid) => {
+                let index = self.site.topology.index();
+                let mut links =
+                    index.links_of_bridge(&mac.bridge).filter(|key| key.vid == vid).peekable();
+                let is_here = links.peek().is_some()
+                    && links.all(|key| self.is_gained(key))
+                    && !trunks.is_empty();
+                is_here.then_some((fid, Audience::Tunnels(vteps)))
+            }
+            Whereabouts::Uncertain => None,
+        }
     }
 
     /// Who hears of a MAC behind this bridge port because VIDs were lost.

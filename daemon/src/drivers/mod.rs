@@ -12,6 +12,7 @@ pub mod mac_learning;
 pub mod mac_sync;
 pub mod nic_link;
 pub mod protocols;
+pub mod recent_macs;
 pub mod site_store;
 pub mod transit;
 pub mod trunk_frames;

@@ -18,6 +18,7 @@ use crate::api::cluster_agent::Agent;
 use crate::api::local_host::Local;
 use crate::api::recovery::Recovery;
 use crate::api::{self, Served};
+use crate::drivers::recent_macs;
 use crate::drivers::fabric;
 use crate::drivers::failover::Keeper;
 use crate::drivers::link_watchdog::Guard;
@@ -80,6 +81,8 @@ pub fn run(node_path: &Path) -> Result<(), Ending> {
         let sharing = mac_sync::spawn(Arc::clone(&engine.shared), cluster.clone())
             .map_err(|why| error(&why))?;
         let controller = fabric::spawn(Arc::clone(&engine.shared)).map_err(|why| error(&why))?;
+        recent_macs::start(&engine.shared, &cluster, &engine.listeners.state)
+            .map_err(|why| error(&why))?;
         let first = follow(&engine, &cluster, &local);
         // A cluster that does not answer keeps nobody from forwarding, nor from asking why.
         let _ = tokio::time::timeout(FIRST_REVISION, first).await;

@@ -36,6 +36,7 @@ use bridge_model::types::{Epoch, Fid, MemberId, Name, Revision};
 use cluster::api::{MemberRefusal, VlanFault};
 use cluster::inbox::Inbox;
 use cluster::security::expiry::Expiry;
+use failover::announce::RecentMacs;
 use fwd::counters::{CounterSlots, PastCounts, Snapshot};
 use fwd::{Learner, Released};
 use fwd_worker::Tapper;
@@ -260,6 +261,8 @@ pub struct Shared {
     pub lint: LintCache,
     /// The learner.
     pub learning: Mutex<Learning>,
+    /// The MACs to announce after a takeover, beside those of the learner.
+    pub recent_macs: Mutex<Arc<RecentMacs>>,
     /// Wakes the thread that shares MACs: the site or the MAC table has changed.
     pub mac_sync_due: Notify,
     /// The workers.
@@ -306,6 +309,7 @@ impl Shared {
             events: Events::new(clock),
             lint,
             learning,
+            recent_macs: Mutex::default(),
             mac_sync_due: Notify::new(),
             workers,
             tappers: Mutex::default(),

@@ -1,4 +1,4 @@
-//! Builds announcements from the MAC table, and adds what workers saw afterwards to the takeover records.
+//! Builds announcements from the MAC table and the recent MACs, and adds what workers saw afterwards to the takeover records.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -45,6 +45,25 @@ impl Announcer {
         }
         if plan.has_lost() {
             self.add(&mut frames, round, |entry| plan.for_lost(entry.fid, entry.member));
+        }
+        let count = frames.len();
+        (self.send)(frames);
+        count + self.announce_recent(&plan)
+    }
+
+    /// Announces the recent MACs that the MAC table lacks. They may be gone, so no takeover record counts them.
+    fn announce_recent(&self, plan: &Plan<'_>) -> usize {
+        let recent = Arc::clone(&self.shared.recent_macs.lock());
+        let wanted =
+            recent.entries().iter().filter_map(|one| Some((one.mac, plan.for_recent(one)?)));
+        let mut wanted: Vec<_> = wanted.collect();
+        let learning = self.shared.learning.lock();
+        wanted.retain(|(mac, (fid, _))| learning.learner.get(*fid, *mac).is_none());
+        drop(learning);
+        let mut frames = Vec::new();
+        for (mac, (fid, Audience::Fabric(ports) | Audience::Tunnels(ports))) in wanted {
+            let frame = rarp::announcement(mac.get());
+            frames.extend(ports.iter().map(|port| (fid, *port, frame)));
         }
         let count = frames.len();
         (self.send)(frames);

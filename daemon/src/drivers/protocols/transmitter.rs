@@ -4,7 +4,7 @@ use std::collections::VecDeque;
 
 use bridge_model::types::InterfaceId;
 use fwd::counters::PortSlot;
-use fwd_worker::Originator;
+use fwd_worker::{OriginateError, Originator};
 
 use super::Announcement;
 
@@ -46,8 +46,12 @@ impl Transmitter {
         for _ in 0..ANNOUNCED {
             let Some((fid, member, frame)) = self.announcements.pop_front() else { return };
             let by = self.originators.first_mut();
-            let sent = by.is_some_and(|by| by.inject(fid, member, &frame).is_ok());
-            self.count_sent(sent);
+            let result = by.map(|by| by.inject(fid, member, &frame));
+            if matches!(result, Some(Err(OriginateError::Full))) {
+                // The worker is behind, as it often is just after a takeover.
+                return self.announcements.push_front((fid, member, frame));
+            }
+            self.count_sent(matches!(result, Some(Ok(()))));
         }
     }
 

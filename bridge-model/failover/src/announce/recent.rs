@@ -1,0 +1,165 @@
+//! The MACs that a new forwarder announces although its MAC table lacks them.
+//!
+//! Switches and VTEPs remember an end host for minutes, while a gateway forgets it with the host that had learned it, or
+//! with a restart. Unannounced, such an end host gets no unicast until it sends. The list never affects forwarding.
+
+use std::cmp::Reverse;
+use std::collections::{BTreeMap, BTreeSet};
+use std::time::Duration;
+
+use bridge_model::compile::Location;
+use bridge_model::topology::Topology;
+use bridge_model::types::{IndividualMac, Name, VlanId};
+
+/// The side of the gateway on which an end host is.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Whereabouts {
+    /// Behind an access port or an external VTEP.
+    Overlay,
+    /// In this VLAN of the physical network.
+    Vlan(VlanId),
+    /// Behind another gateway, and so on either side. Announcing it on its own side would divert its traffic.
+    Uncertain,
+}
+
+impl Whereabouts {
+    /// Of a MAC table entry, given the hosts that have a trunk.
+    pub fn of(location: &Location, gateways: &BTreeSet<&Name>) -> Self {
+        let is_gateway = |peer: &str| gateways.iter().any(|host| host.as_str() == peer);
+        match location.vid {
+            Some(vid) => Self::Vlan(vid),
+            None if location.port.peer().is_some_and(is_gateway) => Self::Uncertain,
+            None => Self::Overlay,
+        }
+    }
+}
+
+/// An end host that a gateway had in its MAC table.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct RecentMac {
+    /// Its bridge.
+    pub bridge: Name,
+    /// Its address.
+    pub mac: IndividualMac,
+    /// Where it was.
+    pub whereabouts: Whereabouts,
+    /// When it is no longer announced.
+    pub expires: Duration,
+}
+
+/// A bounded list of MACs, the most recently seen first.
+#[derive(Clone, Debug, Default)]
+pub struct RecentMacs(Vec<RecentMac>);
+
+impl RecentMacs {
+    /// Maximum length of the list.
+    pub const CAPACITY: usize = 1 << 14;
+    /// Time for which a MAC stays after it has left the MAC table: twice the usual ageing time of a switch.
+    pub const LIFETIME: Duration = Duration::from_secs(600);
+
+    /// Whether the MACs of a bridge are kept. Without a VNI, a backup would not hear of one that changes sides.
+    pub fn covers(site: &Topology, bridge: &Name) -> bool {
+        site.bridges.get(bridge).is_some_and(|bridge| bridge.vni.is_some())
+            && site.index().links_of_bridge(bridge).next().is_some()
+    }
+
+    /// This list with the MACs that were `seen`. Of two entries for one MAC, the newer one stays.
+    #[must_use]
+    pub fn merged(&self, now: Duration, site: &Topology, mut seen: Vec<RecentMac>) -> Self {
+        seen.extend_from_slice(&self.0);
+        seen.sort_by_key(|one| Reverse(one.expires));
+        let mut known = BTreeSet::new();
+        seen.retain(|one| {
+            one.expires > now
+                && known.insert((one.mac, one.bridge.clone()))
+                && Self::covers(site, &one.bridge)
+        });
+        seen.truncate(Self::CAPACITY);
+        Self(seen)
+    }
+
+    /// Whether two lists differ at most in when their entries expire.
+    pub fn has_same_macs(&self, other: &Self) -> bool {
+        let [ours, theirs] = [self, other].map(|list| {
+            list.0
+                .iter()
+                .map(|one| ((one.mac, &one.bridge), one.whereabouts))
+                .collect::<BTreeMap<_, _>>()
+        });
+        ours == theirs
+    }
+
+    /// The entries.
+    pub fn entries(&self) -> &[RecentMac] {
+        &self.0
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bridge_model::types::MacAddr;
+
+    use super::*;
+
+    const SITE: &str = "
+bridges: [{name: blue, vni: 5001}]
+gatewayBridges: [{name: gw}]
+vlanLinks: [{gatewayBridge: gw, vid: 10, bridge: blue}]";
+
+    fn mac(number: u64, whereabouts: Whereabouts, expires: u64) -> RecentMac {
+        let mac = MacAddr::from_u64(number).try_into().unwrap();
+        RecentMac {
+            bridge: "blue".parse().unwrap(),
+            mac,
+            whereabouts,
+            expires: Duration::from_secs(expires),
+        }
+    }
+
+    fn merged(known: &[RecentMac], now: u64, seen: &[RecentMac]) -> Vec<RecentMac> {
+        let site = bridge_model::site::parse("site.yaml", SITE).unwrap();
+        RecentMacs(known.to_vec()).merged(Duration::from_secs(now), &site, seen.to_vec()).0
+    }
+
+    #[test]
+    fn a_mac_stays_until_it_expires_or_its_bridge_is_gone() {
+        let known = [mac(1, Whereabouts::Overlay, 600)];
+        assert_eq!(merged(&known, 599, &[]), known);
+        assert_eq!(merged(&known, 600, &[]), []);
+        assert_eq!(
+            merged(&[RecentMac { bridge: "gone".parse().unwrap(), ..known[0].clone() }], 0, &[]),
+            []
+        );
+    }
+
+    #[test]
+    fn the_newer_whereabouts_win_whichever_come_first() {
+        let (old, new) = ([mac(1, Whereabouts::Overlay, 5)], [mac(1, Whereabouts::Uncertain, 6)]);
+        assert_eq!(merged(&old, 0, &new), new);
+        assert_eq!(merged(&new, 0, &old), new);
+    }
+
+    #[test]
+    fn a_full_list_drops_its_oldest_mac() {
+        let seen: Vec<_> =
+            (1..).take(RecentMacs::CAPACITY + 1).map(|n| mac(n, Whereabouts::Overlay, n)).collect();
+        assert_eq!(merged(&[], 0, &seen).last(), seen.get(1));
+    }
+
+    #[test]
+    fn a_mac_behind_another_gateway_is_not_taken_for_a_vm() {
+        let [gateway, host]: [Name; 2] = ["gw-b", "cn-1"].map(|name| name.parse().unwrap());
+        let of = |peer, vid| {
+            let location = Location {
+                owner: "blue".parse().unwrap(),
+                port: Name::of_peer(peer),
+                vid,
+                inner_vid: None,
+            };
+            Whereabouts::of(&location, &[&gateway].into())
+        };
+        assert_eq!(of(&host, None), Whereabouts::Overlay);
+        assert_eq!(of(&gateway, None), Whereabouts::Uncertain);
+        assert_eq!(of(&gateway, Some(VlanId::MIN)), Whereabouts::Vlan(VlanId::MIN));
+    }
+}

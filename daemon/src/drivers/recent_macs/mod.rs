@@ -1,0 +1,111 @@
+//! Fills [`RecentMacs`] from this host's MAC table, from those of the other gateways, and from the last run.
+
+mod file;
+mod peers;
+
+use std::collections::BTreeSet;
+use std::io;
+use std::path::Path;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bridge_model::topology::Topology;
+use bridge_model::types::{MacAddr, Name};
+use cluster::host::Cluster;
+use cluster::inbox::Inbox;
+use failover::announce::{RecentMac, RecentMacs, Whereabouts};
+use failover::coverage::trunk_hosts;
+use parking_lot::MutexGuard;
+use tokio::sync::oneshot;
+use tokio::task::spawn_blocking;
+
+use crate::state::{Shared, SiteView};
+
+/// Minimum time between two scans of the MAC table, and what each of its entries adds to that.
+const SCAN: Duration = Duration::from_secs(1);
+const SCAN_PER_ENTRY: Duration = Duration::from_micros(100);
+/// Maximum wait for the file.
+const LOAD: Duration = Duration::from_secs(5);
+/// Buckets of the MAC table that are read under one lock.
+const BUCKETS: u64 = 512;
+
+/// MACs from the file and from other gateways, until the next scan.
+type Arrivals = Arc<Inbox<Vec<RecentMac>>>;
+
+/// Keeps the list up to date until the current runtime ends, with a copy in the folder `state`.
+///
+/// # Errors
+/// The system has no thread left.
+pub fn start(shared: &Arc<Shared>, cluster: &Cluster, state: &Path) -> io::Result<()> {
+    let (shared, arrivals) = (Arc::clone(shared), Arrivals::default());
+    let (load, loaded) = oneshot::channel();
+    let copies = file::spawn(state, shared.clock, load)?;
+    tokio::spawn(peers::poll(Arc::clone(&shared), cluster.clone(), Arc::clone(&arrivals)));
+    tokio::spawn(async move {
+        // The first takeover can come within a second of the start, and needs the MACs of the file.
+        if let Ok(Ok(macs)) = tokio::time::timeout(LOAD, loaded).await {
+            arrivals.put(macs);
+        }
+        loop {
+            let (host, arrivals) = (Arc::clone(&shared), Arc::clone(&arrivals));
+            if let Ok(Some(recent)) = spawn_blocking(move || refresh(&host, &arrivals)).await {
+                // A busy writer takes a later list.
+                drop(copies.try_send(recent));
+            }
+            let entries = shared.learning.lock().learner.statistics().entries;
+            let pause = SCAN + SCAN_PER_ENTRY * u32::try_from(entries).unwrap_or(u32::MAX);
+            tokio::time::sleep(pause.min(RecentMacs::LIFETIME / 2)).await;
+        }
+    });
+    Ok(())
+}
+
+/// The other hosts with a trunk of a gateway bridge on which `host` has one.
+fn siblings<'a>(site: &'a Topology, host: &Name) -> BTreeSet<&'a Name> {
+    let hosts = |trunk| site.links_of_trunk(trunk).iter().map(|link| &link.host);
+    let own = site.trunks.values().filter(|trunk| hosts(*trunk).any(|one| one == host));
+    let gateways: BTreeSet<&Name> = own.map(|trunk| &trunk.gateway_bridge).collect();
+    let shared = site.trunks.values().filter(|trunk| gateways.contains(&trunk.gateway_bridge));
+    shared.flat_map(hosts).filter(|one| *one != host).collect()
+}
+
+/// Returns the new list; `None` on a host that cannot take over from another.
+fn refresh(shared: &Shared, arrivals: &Arrivals) -> Option<Arc<RecentMacs>> {
+    let site = shared.site();
+    if siblings(&site.topology, &site.view.host).is_empty() {
+        *shared.recent_macs.lock() = Arc::default();
+        return None;
+    }
+    let mut seen = arrivals.take().concat();
+    seen.extend(scan(shared));
+    let known = Arc::clone(&shared.recent_macs.lock());
+    let recent = Arc::new(known.merged(shared.now(), &site.topology, seen));
+    *shared.recent_macs.lock() = Arc::clone(&recent);
+    Some(recent)
+}
+
+fn scan(shared: &Shared) -> Vec<RecentMac> {
+    let expires = shared.now() + RecentMacs::LIFETIME;
+    let (mut seen, mut next) = (Vec::new(), Some(0));
+    while let Some(from) = next.filter(|_| seen.len() < RecentMacs::CAPACITY) {
+        let site = shared.site();
+        let SiteView { topology, numbering, epoch, .. } = &*site;
+        let learning = shared.learning.lock();
+        // Under other tables, the numbers of an entry may stand for another bridge.
+        let is_current = learning.learner.epoch() == Some(*epoch);
+        let (entries, rest) =
+            learning.learner.entries_in(from, BUCKETS, |entry| is_current && !entry.is_static);
+        MutexGuard::unlock_fair(learning);
+        let gateways = trunk_hosts(topology);
+        seen.extend(entries.iter().filter_map(|entry| {
+            let location = numbering
+                .locate(entry.fid, entry.member)
+                .filter(|at| RecentMacs::covers(topology, &at.owner))?;
+            let mac = MacAddr::from_u64(entry.mac).try_into().ok()?;
+            let whereabouts = Whereabouts::of(&location, &gateways);
+            Some(RecentMac { bridge: location.owner, mac, whereabouts, expires })
+        }));
+        next = rest;
+    }
+    seen
+}
