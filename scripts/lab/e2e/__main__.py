@@ -19,7 +19,7 @@ from . import (aggregation, badinput, cluster, cluster_access, cluster_links, cl
                overlay_wire, redundancy_bundled, redundancy_dpdk, redundancy_guard, redundancy_hostile, redundancy_joined,
                redundancy_paths,
                redundancy_figures, redundancy_last, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_replaced,
-               redundancy_ring, redundancy_shared, reserved, scale, tags, taps, upgrade)
+               redundancy_ring, redundancy_shared, redundancy_status, reserved, scale, tags, taps, upgrade)
 
 PARTS = {module.__name__.rpartition(".")[2]: module for module in (
     tags, reserved, loops, aggregation, taps, lengths, scale, badinput, crash, overlay_wire, overlay_refused,
@@ -27,7 +27,7 @@ PARTS = {module.__name__.rpartition(".")[2]: module for module in (
     overlay_transfer, overlay_matrix, members, cluster, cluster_macs, cluster_reuse, cluster_trouble, cluster_access, guide,
     cluster_links, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_bundled, redundancy_ring, redundancy_paths,
     redundancy_figures, redundancy_shared, redundancy_joined, redundancy_replaced, redundancy_guard, redundancy_dpdk, redundancy_hostile,
-    redundancy_last, upgrade, interfaces)}
+    redundancy_last, redundancy_status, upgrade, interfaces)}
 # These start first, so that no long part is left to run alone at the end.
 SLOWEST = ("redundancy_mlag", "redundancy_lease", "redundancy_ring", "redundancy_joined", "redundancy_bundled",
            "redundancy_replaced", "cluster_access", "demo")

@@ -225,6 +225,16 @@ async fn a_host_is_drained_only_if_another_one_could_forward_in_its_place() {
     assert!(served.member.state().drained.is_empty());
 
     served.member.replace(|state| state.assignments = Some(rights(2, 1, Some(2))));
+    let hear_refusal = |runs_all_vlans| {
+        let refused = Some((served.member.state().revision, "too many bridges".to_owned()));
+        let report = Report { refused, runs_all_vlans, ..Report::default() };
+        served.member.reports.lock().insert(name("gw-b"), Heard { report, age: Duration::ZERO });
+    };
+    hear_refusal(false);
+    let refused = failure(cluster.drain_host(request()).await.unwrap_err());
+    assert!(refused.message.contains("the other gateways cannot run the site"), "{refused}");
+
+    hear_refusal(true);
     let (drained, ()) = tokio::join!(cluster.drain_host(request()), async {
         served.member.follow().wait_for(|state| !state.drained.is_empty()).await.unwrap();
         served.member.replace(|state| state.assignments = Some(rights(3, 2, None)));

@@ -1,0 +1,82 @@
+"""Status follows what the workers forward, and a new forwarder announces end hosts that it has not learned."""
+
+import contextlib
+import json
+import os
+import pathlib
+
+from .. import numbered
+from ..capture import Port
+from ..netns import PATIENCE, held_up, run as execute, wait_until
+from .pair import COMPUTE, GATEWAYS, VID, WITNESS, Pair
+
+_SERVER, _VM = 210, 211
+_RARP = 0x8035
+_PROBLEMS = 12
+
+
+def run(report):
+    report.title("Status follows the frames, and unicast follows the forwarder")
+    with Pair(report) as pair:
+        pair.form()
+        _stalled_worker(report, pair)
+        _silent_end_hosts(report, pair)
+
+
+def _on_witness(pair, *command):
+    return execute(os.environ["SLUICE"], "--endpoints", f"unix:{pair.witness.socket}", *command, check=False)
+
+
+def _stalled_worker(report, pair):
+    """The forwarder keeps its lease and its assignment, and forwards nothing."""
+    def health():
+        return json.loads(_on_witness(pair, "cluster", "status", "-o", "json").stdout)["health"]
+
+    wait_until(pair.is_redundant, 30, 0.1)
+    with held_up(pair.gateways[pair.holder()].worker()):
+        for name, host in pair.gateways.items():
+            report.check(f"the forwarder's worker stalls: {name} reports VLANS_DOWN",
+                         host.wait_reason("VLANS_DOWN"), host.reasons())
+        report.check("the witness says FAILED", wait_until(lambda: health() == "HEALTH_FAILED", 20, 0.2), health())
+        done = _on_witness(pair, "status", "--all-hosts")
+        report.check("and names the VLAN",
+                     done.returncode == _PROBLEMS and f"no gateway forwards VLAN {VID}" in done.stdout, done)
+    report.check("the alarm ends with the stall", pair.gateways[COMPUTE].wait_reason("VLANS_DOWN", there=False)
+                 and wait_until(lambda: health() == "HEALTH_OK", 30, 0.2), health())
+    pair.settle()
+
+
+def _silent_end_hosts(report, pair):
+    """The backup hears of the server by MAC sync and never sees a frame of the VM. Then all members lose power."""
+    kernel = pair.foreign_endpoint()
+    wait_until(pair.is_redundant, 30, 0.1)
+    old = pair.gateways[pair.holder()]
+    new = next(pair.gateways[name] for name in GATEWAYS if name != old.name)
+    server, machine = numbered.address(_SERVER), numbered.address(_VM)
+
+    def sends_to(gateway):
+        return kernel.learned().get(server) == pair.fabric.legs[gateway.name].address(4)
+
+    def have_spoken():
+        numbered.speak(pair.stations, "server", _SERVER, VID)
+        with contextlib.closing(Port(kernel.namespace, kernel.tunnel)) as port:
+            port.send(numbered.frame(_VM, 0, None, _SERVER))
+        return sends_to(old) and old.macs(mac=machine)
+
+    def are_stored():
+        path = pathlib.Path(new.path("state"), "recent-macs")
+        return path.exists() and all(mac.encode() in path.read_bytes() for mac in (server, machine))
+
+    start = pair.stop(new.name)
+    report.check("a server and a VM behind an external VTEP talk while the backup is down",
+                 wait_until(have_spoken, 30, 0.2))
+    start()
+    report.check("the backup returns and stores both MACs", wait_until(are_stored, 30, 0.2))
+    start_witness, start_new, _ = (pair.kill(name) for name in (WITNESS, new.name, old.name))
+    with contextlib.closing(Port(pair.stations, "server")) as port:
+        start_witness()
+        start_new()
+        report.check("after a power loss the old forwarder stays down: the VTEP sends to the new one",
+                     wait_until(lambda: sends_to(new), 60, 0.2), kernel.learned())
+        report.check("and the switch hears of the VM",
+                     port.recorder.wait(lambda frame: (frame.ethertype, frame.source) == (_RARP, machine), PATIENCE))
