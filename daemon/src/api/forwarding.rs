@@ -70,12 +70,15 @@ fn sightings(cluster: &Cluster, shared: &Shared, keeper: &Keeper) -> Sightings {
         let session = protocols.peer(host).and_then(|peer| peer.bfd.as_ref());
         session.is_some_and(|session| session.state == State::Up)
     };
-    let mut sightings = Sightings::new();
+    let (mut sightings, mut claims) = (Sightings::new(), keeper.peer_claims());
     for host in trunk_hosts(&state.topology) {
         if *host == shared.host.name {
             sightings.insert(host.clone(), Some(vlans(shared, keeper)));
-        } else if has_reported(host) || answers_bfd(host) {
+        } else if has_reported(host) {
+            // Its own report is more exact than its claims, which ignore stalls and blocked VLANs.
             sightings.insert(host.clone(), None);
+        } else if claims.contains_key(host) || answers_bfd(host) {
+            sightings.insert(host.clone(), claims.remove(host));
         }
     }
     sightings

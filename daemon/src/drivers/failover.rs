@@ -156,6 +156,11 @@ impl Keeper {
         self.ask(|gateway| gateway.leased(self.now()))
     }
 
+    /// By host, the VIDs that other gateways announce as forwarded.
+    pub fn peer_claims(&self) -> BTreeMap<Name, Vids> {
+        self.ask(|gateway| gateway.peer_claims(self.now()))
+    }
+
     /// Whether the deadline that the workers have for a cell is still ahead.
     pub fn is_open(&self, cell: &Cell) -> bool {
         let now = rte_rs::ticks();

@@ -284,7 +284,7 @@ fn check_successors(
         is_there(backend, other) && !report(backend, other).is_some_and(|said| said.lacks_vlans())
     };
     let dark = state.dark_without(&host.name, |other| *other == host.name || is_able(other));
-    if dark.is_empty() {
+    if dark == dark_without(backend, state, host) {
         return Ok(());
     }
     let remedy = format!(
