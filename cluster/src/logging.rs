@@ -1,16 +1,62 @@
-//! Log lines in which text from users and from the network stays text.
+//! The log on standard error. No thread waits for it, and text from users and from the network stays text.
+
+mod queue;
 
 use std::fmt;
+use std::io::{self, IsTerminal as _};
+use std::sync::Arc;
 
 use bridge_model::text::Escaped;
+use tracing_subscriber::EnvFilter;
 use tracing_subscriber::field::RecordFields;
 use tracing_subscriber::fmt::FormatFields;
 use tracing_subscriber::fmt::format::{DefaultFields, Writer};
 
+use self::queue::Queue;
+
+/// What is logged unless `RUST_LOG` says otherwise: consensus tells of every heartbeat and of every
+/// message that a dead member did not take; what matters of it is a condition.
+const DEFAULT: &str = "info,openraft=error,openraft::replication=off";
+
+/// Waits briefly for the queued lines when it is dropped.
+#[derive(Debug)]
+#[must_use]
+pub struct Log(Arc<Queue>);
+
+impl Drop for Log {
+    fn drop(&mut self) {
+        self.0.drain();
+    }
+}
+
+/// Starts logging. Under systemd the journal adds the time, so a line has none of its own.
+pub fn start() -> Log {
+    let queue = Queue::start(io::stderr());
+    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(DEFAULT));
+    let lines = tracing_subscriber::fmt()
+        .with_env_filter(filter)
+        .with_writer(Arc::clone(&queue))
+        .with_target(false)
+        .fmt_fields(EscapedFields)
+        .with_ansi(io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none());
+    if std::env::var_os("JOURNAL_STREAM").is_some() {
+        lines.without_time().init();
+    } else {
+        lines.init();
+    }
+    // A panic aborts the process, and the lines before it are the ones that explain it.
+    let (report, queued) = (std::panic::take_hook(), Arc::clone(&queue));
+    std::panic::set_hook(Box::new(move |panic| {
+        queued.drain();
+        report(panic);
+    }));
+    Log(queue)
+}
+
 /// Formats the fields of an event as usual, then escapes line breaks, terminal controls and direction
 /// overrides, so that no value can forge a line.
 #[derive(Clone, Copy, Debug)]
-pub struct EscapedFields;
+struct EscapedFields;
 
 impl<'writer> FormatFields<'writer> for EscapedFields {
     fn format_fields<R: RecordFields>(

@@ -5,10 +5,11 @@ use std::ops::ControlFlow;
 use std::process::ExitCode;
 
 use bridge_model::text::cut_long_words;
+use cluster::logging;
 use daemon::drivers::link_watchdog;
 use daemon::startup::args::Args;
 use daemon::startup::exit::Exit;
-use daemon::startup::{host_setup, lifecycle, logging, node_file};
+use daemon::startup::{host_setup, lifecycle, node_file};
 
 /// A change of a large site makes and drops some hundred thousand small objects: with the allocator of the C
 /// library that takes half as long again.
@@ -21,7 +22,7 @@ fn main() -> ExitCode {
         ControlFlow::Break(exit) => return exit,
     };
     if args.guard_carrier {
-        logging::start();
+        let _log = logging::start();
         link_watchdog::watch();
         return ExitCode::SUCCESS;
     }
@@ -34,7 +35,7 @@ fn main() -> ExitCode {
     } else if args.setup.setup_host {
         host_setup::run(&args.config, &args.setup)
     } else {
-        logging::start();
+        let _log = logging::start();
         lifecycle::run(&args.config).map(|()| Exit::Ok)
     };
     match result {

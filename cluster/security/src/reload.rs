@@ -6,8 +6,8 @@ use std::fs;
 use std::io;
 use std::os::unix::fs::MetadataExt as _;
 use std::path::Path;
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::{Arc, mpsc};
 use std::time::Duration;
 
 use parking_lot::Mutex;
@@ -26,6 +26,8 @@ use super::files::{self, FileError, Paths};
 
 /// How often files are looked at, at most.
 const INTERVAL: Duration = Duration::from_secs(1);
+/// How long a handshake waits for that. A hung disk costs this once, and the old keys stay in use.
+const PATIENCE: Duration = Duration::from_millis(20);
 
 /// Why keys and certificates cannot be used.
 #[derive(Debug, thiserror::Error)]
@@ -85,7 +87,12 @@ struct State {
     stamps: Stamps,
     current: Arc<Loaded>,
     trouble: Option<String>,
+    /// The result of a look that has not finished.
+    pending: Option<mpsc::Receiver<Changed>>,
 }
+
+/// Files that differ from those in use.
+type Changed = (Stamps, Result<Loaded, MaterialError>);
 
 /// Keys, certificates and CAs in files.
 #[derive(Debug)]
@@ -106,7 +113,7 @@ impl Material {
         // Looked at before they are read: a change in between is noticed the next time.
         let stamps = stamps(&paths);
         let current = Arc::new(read(&paths, &provider)?);
-        let state = State { looked: Instant::now(), stamps, current, trouble: None };
+        let state = State { looked: Instant::now(), stamps, current, trouble: None, pending: None };
         Ok(Arc::new(Self {
             paths,
             provider,
@@ -151,8 +158,14 @@ impl Material {
     /// # Errors
     /// They cannot be used; the old ones stay in use.
     pub fn reload(&self) -> Result<(), Failure> {
+        let known = self.state.lock().stamps.clone();
+        let found = changed(&self.paths, &self.provider, &known);
         let mut state = self.state.lock();
-        self.look(&mut state);
+        // It may have read the files before they were written.
+        state.pending = None;
+        if let Some(found) = found {
+            self.take(&mut state, found);
+        }
         let trouble = state.trouble.clone();
         trouble.map_or(Ok(()), |why| Err(Failure::new(ErrorReason::StorageFailed, why)))
     }
@@ -161,19 +174,34 @@ impl Material {
     pub(super) fn current(&self) -> Arc<Loaded> {
         let mut state = self.state.lock();
         let now = Instant::now();
-        if now.duration_since(state.looked) >= INTERVAL {
-            state.looked = now;
-            self.look(&mut state);
+        let mut patience = Duration::ZERO;
+        if state.pending.is_none() && now.duration_since(state.looked) >= INTERVAL {
+            (state.looked, patience) = (now, PATIENCE);
+            state.pending = Some(self.look(state.stamps.clone()));
+        }
+        if let Some(pending) = state.pending.take() {
+            match pending.recv_timeout(patience) {
+                Ok(found) => self.take(&mut state, found),
+                Err(mpsc::RecvTimeoutError::Timeout) => state.pending = Some(pending),
+                Err(mpsc::RecvTimeoutError::Disconnected) => {}
+            }
         }
         Arc::clone(&state.current)
     }
 
-    fn look(&self, state: &mut State) {
-        let stamps = stamps(&self.paths);
-        if stamps == state.stamps {
-            return;
-        }
-        match read(&self.paths, &self.provider) {
+    /// Looks at the files on another thread, because Raft and the coordinator share the caller's.
+    fn look(&self, known: Stamps) -> mpsc::Receiver<Changed> {
+        let (paths, provider) = (self.paths.clone(), Arc::clone(&self.provider));
+        let (sender, receiver) = mpsc::channel();
+        let look =
+            move || changed(&paths, &provider, &known).map(|found| sender.send(found).is_ok());
+        // Without a thread, the next look finds the change.
+        drop(std::thread::Builder::new().name("sluice-keys".to_owned()).spawn(look));
+        receiver
+    }
+
+    fn take(&self, state: &mut State, (stamps, loaded): Changed) {
+        match loaded {
             Ok(loaded) => {
                 tracing::info!(certificate = %self.paths.certificate.display(), "reloaded keys and certificates");
                 state.current = Arc::new(loaded);
@@ -189,6 +217,11 @@ impl Material {
         // Of the bad ones too: as long as they stay as they are, there is nothing new to say.
         state.stamps = stamps;
     }
+}
+
+fn changed(paths: &Paths, provider: &Arc<CryptoProvider>, known: &Stamps) -> Option<Changed> {
+    let stamps = stamps(paths);
+    (stamps != *known).then(|| (stamps, read(paths, provider)))
 }
 
 fn stamps(paths: &Paths) -> Stamps {

@@ -4,7 +4,7 @@
 //! file, no workers. `sluice --endpoints unix:PATH cluster join TOKEN` brings it into a cluster.
 #![forbid(unsafe_code)]
 
-use std::io::{self, IsTerminal as _, Write as _};
+use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
 use std::os::unix::fs::PermissionsExt as _;
@@ -26,16 +26,12 @@ use proto::failure::Failure;
 use proto::v1::{self, ErrorReason};
 use tokio::signal::unix::{SignalKind, signal};
 use tonic::service::Routes;
-use tracing_subscriber::EnvFilter;
 
 /// How long requests may take to end.
 const GRACE: Duration = Duration::from_secs(3);
 
 /// Who may use the socket: its owner and group.
 const SOCKET_MODE: u32 = 0o660;
-
-/// What is logged unless `RUST_LOG` says otherwise, as by the daemon: consensus tells of every heartbeat.
-const LOGGED: &str = "info,openraft=error,openraft::replication=off";
 
 /// A member of a Sluice cluster that votes and forwards nothing.
 #[derive(Debug, Parser)]
@@ -66,7 +62,6 @@ fn main() -> ExitCode {
         ControlFlow::Continue(arguments) => arguments,
         ControlFlow::Break(exit) => return exit,
     };
-    start_logging();
     match run(arguments) {
         Ok(()) => ExitCode::SUCCESS,
         Err(why) => {
@@ -77,22 +72,8 @@ fn main() -> ExitCode {
     }
 }
 
-fn start_logging() {
-    let filter = EnvFilter::try_from_default_env().unwrap_or_else(|_| EnvFilter::new(LOGGED));
-    let lines = tracing_subscriber::fmt()
-        .with_env_filter(filter)
-        .with_writer(io::stderr)
-        .with_target(false)
-        .fmt_fields(cluster::logging::EscapedFields)
-        .with_ansi(io::stderr().is_terminal() && std::env::var_os("NO_COLOR").is_none());
-    if std::env::var_os("JOURNAL_STREAM").is_some() {
-        lines.without_time().init();
-    } else {
-        lines.init();
-    }
-}
-
 fn run(arguments: Arguments) -> Result<(), String> {
+    let _log = cluster::logging::start();
     if arguments.listen.ip().is_unspecified() && arguments.advertise.is_none() {
         return Err(format!(
             "--listen {}: members cannot reach that address: give a reachable one with --advertise HOST:PORT",

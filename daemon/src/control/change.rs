@@ -21,15 +21,7 @@ use crate::state::{SiteView, ports};
 
 impl Control {
     /// Whether this host can run `site`; changes nothing.
-    pub(super) fn check(
-        &mut self,
-        site: &Arc<Topology>,
-        whole: bool,
-    ) -> Result<Vec<String>, Failure> {
-        // A whole site may replace a refused file: that is how such a file is fixed.
-        if !(whole && self.site_file.is_refused()) {
-            self.site_file.protect_edit(site)?;
-        }
+    pub(super) fn check(&mut self, site: &Arc<Topology>) -> Result<Vec<String>, Failure> {
         let entering = entering(&self.shared.site().topology, site, &self.view.host);
         let mut view = self.view.clone();
         for (port, vid) in entering {
@@ -48,15 +40,13 @@ impl Control {
     ) -> Result<(), Failure> {
         self.publisher.follow_cluster(cluster);
         let (began, running) = (self.shared.now(), self.shared.site());
+        let replaced = self.publisher.newest_revision();
         let differences = running.topology.diff(site).len();
         if differences == 0 && running.revision == revision && self.publisher.is_numbered(&running)
         {
             // At the first start with a site file that is as empty as the site, nothing has made it the
             // copy yet.
-            if !self.site_file.was_copy() {
-                self.site_file.schedule(site, revision, text);
-                self.copy_if_due();
-            }
+            self.site_file.copy_first(text);
             return Ok(());
         }
         if differences == 0 {
@@ -81,8 +71,7 @@ impl Control {
             self.shared.events.record(events::Event::new(EventType::SiteChanged, "host", message));
         }
         self.note_installed();
-        self.site_file.schedule(site, revision, text);
-        self.copy_if_due();
+        self.site_file.copy(replaced, text);
         Ok(())
     }
 
@@ -94,13 +83,6 @@ impl Control {
         }
         let topology = Arc::clone(site);
         self.shared.set_site(Arc::new(SiteView { topology, revision, ..running.clone() }));
-    }
-
-    /// Copies the site to its file. A long copy waits until the workers run the newest tables.
-    pub(super) fn copy_if_due(&mut self) {
-        if !(self.site_file.is_long_copy_due() && self.is_awaited()) {
-            self.site_file.copy_if_due();
-        }
     }
 
     /// Forgets what was learned in `scopes`: one image for all of them. Static MACs stay.

@@ -36,6 +36,8 @@ pub(super) enum Command {
     Install(Install),
     /// The revisions that other members have reported.
     Revisions(Vec<ReportedRevision>),
+    /// Reply when the earlier work on the site file is done.
+    AwaitFile(Reply<()>),
     /// The site file could not be loaded.
     FileRefused(String),
     /// A document that says what runs was loaded, which makes no revision.
@@ -134,6 +136,12 @@ impl ControlHandle {
     pub fn revisions(&self, reports: Vec<ReportedRevision>) {
         // If the queue is full, the next call repeats them.
         let _ = self.send(Command::Revisions(reports));
+    }
+
+    /// Resolves when the work on the site file that is queued now is done.
+    pub async fn await_file(&self) {
+        // If the control thread is busy or stopping, the caller goes on without the file.
+        let _ = self.ask(Command::AwaitFile).await;
     }
 
     /// The site file could not be loaded.

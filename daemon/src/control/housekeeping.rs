@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use super::events;
-use super::site_file::SiteFile;
+use super::site_file::SiteFileDriver;
 use crate::drivers::dpdk_log::DpdkLog;
 use crate::state::Shared;
 use crate::status;
@@ -47,7 +47,7 @@ impl Housekeeping {
         Self { shared, dpdk_log, counters, copy, rest }
     }
 
-    pub(super) fn tick(&mut self, now: Duration, site_file: &mut SiteFile) {
+    pub(super) fn tick(&mut self, now: Duration, site_file: &SiteFileDriver) {
         if self.counters.is_due(now, COUNTERS) {
             let reading = self.shared.reading();
             let backlog = self.shared.learning.lock().learner.backlog();

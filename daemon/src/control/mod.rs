@@ -56,7 +56,7 @@ use self::punts::Punts;
 pub use self::reuse::ReportedRevision;
 use self::reuse::Reuse;
 use self::shared_lags::SharedLags;
-use self::site_file::SiteFile;
+use self::site_file::SiteFileDriver;
 use self::trunk_probes::TrunkProbes;
 use crate::drivers::dpdk_log::DpdkLog;
 use crate::drivers::failover::Keeper;
@@ -123,7 +123,7 @@ struct Control {
     compiler: Compiler,
     shortfall: Shortfall,
     publisher: Publisher,
-    site_file: SiteFile,
+    site_file: SiteFileDriver,
     protection: PortProtection,
     trunk_probes: TrunkProbes,
     punts: Punts,
@@ -156,7 +156,7 @@ pub fn spawn(parts: Parts) -> std::io::Result<(ControlHandle, JoinHandle<Vec<Sto
         compiler: Compiler::new(shared(), parts.numbering, parts.slots, parts.ticks_per_second),
         publisher,
         reuse: Reuse::new(parts.store.reuse_marker().into()),
-        site_file: SiteFile::new(shared(), parts.store, parts.fingerprint),
+        site_file: SiteFileDriver::start(shared(), parts.store, parts.fingerprint)?,
         protection: parts.protection,
         trunk_probes: TrunkProbes::new(shared(), parts.run, parts.secret),
         punts: Punts::new(shared(), parts.punts, parts.samples),
@@ -194,12 +194,12 @@ impl Control {
         self.publisher.cancel_replies();
         self.transit.open(&self.shared.interfaces.all(), Duration::MAX);
         self.failover.stop();
-        self.site_file.copy_due();
         // What the protocols send last goes out with the workers' last frames.
         self.lldp.stop(&self.shared, &self.protocol);
         self.protocol.stop();
         let stopped = self.publisher.stop_workers();
         self.hotplug.stop();
+        self.site_file.stop();
         stopped
     }
 
@@ -212,7 +212,8 @@ impl Control {
         let now = self.shared.now();
         match command {
             Command::Check { site, whole, reply } => {
-                let _ = reply.send(self.check(&site, whole));
+                let verdict = self.check(&site);
+                self.site_file.protect_edit(site, whole, verdict, reply);
             }
             Command::Install(Install { state, text, reply }) => {
                 let first = self.first_leases();
@@ -228,11 +229,12 @@ impl Control {
                 let _ = reply.send(installed);
             }
             Command::Revisions(reports) => self.take_revisions(reports),
+            Command::AwaitFile(reply) => self.site_file.when_idle(reply),
             Command::FileRefused(why) => self.site_file.note_refused(why),
             Command::SameSite(site, text) => {
                 // Until the first revision, what runs is the file itself, which nobody has agreed on.
                 if self.publisher.has_cluster() && *self.shared.site().topology == *site {
-                    self.site_file.adopt(&text);
+                    self.site_file.adopt(text);
                 }
             }
             Command::Flush { scope, reply } => {
@@ -290,10 +292,10 @@ impl Control {
         self.follow_workers(now);
         self.follow_reuse(now);
         self.follow_announcements();
-        self.copy_if_due();
+        self.site_file.set_workers_awaited(self.is_awaited());
         self.follow_interfaces(now);
         self.lldp.tick(now, &self.shared, &self.protocol);
-        self.housekeeping.tick(now, &mut self.site_file);
+        self.housekeeping.tick(now, &self.site_file);
     }
 
     fn follow_punts(&mut self, now: Duration) {
@@ -372,6 +374,6 @@ impl Control {
         if self.publisher.is_quiesced() {
             self.transit.open(&self.shared.interfaces.all(), now);
         }
-        self.publisher.report_programmed(now, oldest);
+        self.publisher.report_programmed(now, oldest, self.site_file.ceiling());
     }
 }

@@ -156,9 +156,17 @@ impl Publisher {
         is_new
     }
 
-    /// Reports the revision of the image `oldest` as programmed, and sends the replies that are due.
-    pub(super) fn report_programmed(&mut self, now: Duration, oldest: Epoch) {
-        self.shared.note_programmed(self.revisions.get(&oldest).copied().unwrap_or_default());
+    /// Reports the revision of the image `oldest` as programmed, but none above `ceiling`, and sends the replies that are due.
+    pub(super) fn report_programmed(
+        &mut self,
+        now: Duration,
+        oldest: Epoch,
+        ceiling: Option<Revision>,
+    ) {
+        let running = self.revisions.get(&oldest).copied().unwrap_or_default();
+        // The ceiling is lifted while the disk is slow, and must not take back what was reported meanwhile.
+        let ceiling = ceiling.map(|ceiling| ceiling.max(*self.shared.programmed().borrow()));
+        self.shared.note_programmed(ceiling.map_or(running, |ceiling| running.min(ceiling)));
         self.revisions.retain(|epoch, _| *epoch >= oldest);
         for (_, began) in self.began.extract_if(..=oldest, |_, _| true) {
             let took = self.shared.now().saturating_sub(began);

@@ -1,6 +1,7 @@
 //! Decides when the site is copied to its file. A long site is copied rarely, and by another thread.
 
 mod copier;
+mod driver;
 
 use std::sync::Arc;
 use std::thread::{self, JoinHandle};
@@ -13,8 +14,9 @@ use parking_lot::{Mutex, MutexGuard};
 use proto::failure::Failure;
 
 use self::copier::Copier;
+pub(super) use self::driver::SiteFileDriver;
 use crate::drivers::site_store::{Fingerprint, SiteStore, Stamp};
-use crate::state::{FileState, Shared};
+use crate::state::{FileState, Shared, SiteView};
 
 /// A site with more objects is long. A shorter one is copied with every revision, so that whoever reads or edits
 /// the file after a change finds that change in it.
@@ -58,7 +60,7 @@ impl LastCopy {
     }
 }
 
-pub(super) struct SiteFile {
+struct SiteFile {
     shared: Arc<Shared>,
     store: SiteStore,
     copier: Arc<Mutex<Copier>>,
@@ -71,11 +73,7 @@ pub(super) struct SiteFile {
 }
 
 impl SiteFile {
-    pub(super) fn new(
-        shared: Arc<Shared>,
-        store: SiteStore,
-        fingerprint: Option<Fingerprint>,
-    ) -> Self {
+    fn new(shared: Arc<Shared>, store: SiteStore, fingerprint: Option<Fingerprint>) -> Self {
         let copier =
             Arc::new(Mutex::new(Copier::new(Arc::clone(&shared), store.clone(), fingerprint)));
         Self {
@@ -89,22 +87,13 @@ impl SiteFile {
         }
     }
 
-    pub(super) const fn store(&self) -> &SiteStore {
-        &self.store
-    }
-
     /// The file has been a copy of a revision, at the start or since, or is about to be.
-    pub(super) fn was_copy(&self) -> bool {
+    fn was_copy(&self) -> bool {
         self.is_writing() || self.copier.lock().was_copy()
     }
 
     /// Makes `revision` the next copy, in place of one that is due: the Raft log has every revision, the file need not.
-    pub(super) fn schedule(
-        &mut self,
-        site: &Arc<Topology>,
-        revision: Revision,
-        text: Option<&str>,
-    ) {
+    fn schedule(&mut self, site: &Arc<Topology>, revision: Revision, text: Option<&str>) {
         // That text may be an edit of the file, which has to be known as loaded before it is replaced.
         if let Some(due) = self.due.take_if(|due| due.text.is_some()) {
             self.start_writer(due);
@@ -113,12 +102,12 @@ impl SiteFile {
         self.due = Some(DueCopy { site: Arc::clone(site), revision, text, since });
     }
 
-    pub(super) fn is_long_copy_due(&self) -> bool {
+    fn is_long_copy_due(&self) -> bool {
         self.due.as_ref().is_some_and(|due| object_count(&due.site) > LONG_SITE)
     }
 
     /// Makes or begins the copy that is due, unless it is long and the pause after the last one is not over.
-    pub(super) fn copy_if_due(&mut self) {
+    fn copy_if_due(&mut self) {
         if self.due.is_none() || self.is_long_copy_due() && self.is_writing() {
             return;
         }
@@ -135,7 +124,7 @@ impl SiteFile {
     }
 
     /// Completes every copy that is under way or due.
-    pub(super) fn copy_due(&mut self) {
+    fn copy_due(&mut self) {
         self.join_writer();
         if let Some(due) = self.due.take() {
             due.make(&mut self.copier());
@@ -143,30 +132,30 @@ impl SiteFile {
     }
 
     /// Makes the copy that could not be made before, if there is one.
-    pub(super) fn copy_again(&mut self) {
+    fn copy_again(&mut self, running: &SiteView) {
         if !self.is_writing() {
-            self.copier().copy_again();
+            self.copier().copy_again(running);
         }
     }
 
     /// Accepts a site file that says what runs, or replaces a refused one by `text`, which does.
-    pub(super) fn adopt(&mut self, text: &str) {
-        self.copier().adopt(text);
+    fn adopt(&mut self, running: &SiteView, text: &str) {
+        self.copier().adopt(running, text);
     }
 
-    pub(super) fn is_refused(&self) -> bool {
+    fn is_refused(&self) -> bool {
         matches!(self.shared.observed.lock().file, FileState::Refused(_))
     }
 
     /// Notices an edit of the site file.
-    pub(super) fn poll(&mut self) {
+    fn poll(&mut self, running: &SiteView) {
         if !self.is_writing() {
-            self.copier().poll();
+            self.copier().poll(running);
         }
     }
 
     /// The site file was to be loaded and cannot be.
-    pub(super) fn note_refused(&mut self, why: String) {
+    fn note_refused(&mut self, why: String) {
         self.copier().note_refused(why);
     }
 
@@ -174,7 +163,7 @@ impl SiteFile {
     ///
     /// The file is read only if its stamp is new. An edit that keeps the stamp is found by the next copy, which
     /// leaves it alone.
-    pub(super) fn protect_edit(&mut self, site: &Topology) -> Result<(), Failure> {
+    fn protect_edit(&mut self, site: &Topology) -> Result<(), Failure> {
         let Some(stamp) = self.store.stamp() else { return self.copier().protect_edit(site) };
         let is_known = self.unedited == Some(stamp) || self.store.wrote(stamp);
         if is_known && self.shared.observed.lock().file == FileState::InForce

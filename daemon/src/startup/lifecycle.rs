@@ -186,7 +186,11 @@ fn follow(
         Arc::clone(&engine.leases),
     ));
     tokio::spawn(certificates::watch(cluster.clone(), Arc::clone(&engine.shared)));
-    async { drop(first.await) }
+    let control = engine.control.clone();
+    async move {
+        drop(first.await);
+        control.await_file().await;
+    }
 }
 
 /// The last word on every frame.

@@ -7,7 +7,6 @@ pub mod exit;
 pub mod host_setup;
 pub mod initial_site;
 pub mod lifecycle;
-pub mod logging;
 pub mod node_file;
 mod system_id;
 pub mod systemd;

@@ -11,7 +11,7 @@ use proto::failure::Failure;
 use proto::v1::ErrorReason;
 
 use crate::drivers::site_store::{Fingerprint, ReadError, SiteStore, Stamp, heading};
-use crate::state::{FileState, Shared};
+use crate::state::{FileState, Shared, SiteView};
 
 /// How often a copy begins while the file keeps changing under it.
 const ATTEMPTS: usize = 3;
@@ -122,24 +122,23 @@ impl Copier {
     }
 
     /// Makes the copy that could not be made before, if there is one.
-    pub(super) fn copy_again(&mut self) {
+    pub(super) fn copy_again(&mut self, running: &SiteView) {
         if self.shared.observed.lock().state_error.is_some() {
             let text = self.uncopied.take();
-            self.copy_running(text.as_deref());
+            self.copy_running(running, text.as_deref());
         }
     }
 
     /// Makes the site file what runs.
-    fn copy_running(&mut self, text: Option<&str>) {
-        let site = self.shared.site();
-        self.copy(&site.topology, site.revision, text);
+    fn copy_running(&mut self, running: &SiteView, text: Option<&str>) {
+        self.copy(&running.topology, running.revision, text);
     }
 
     /// Accepts a site file that says what runs, or replaces a refused one by `text`, which does.
-    pub(super) fn adopt(&mut self, text: &str) {
+    pub(super) fn adopt(&mut self, running: &SiteView, text: &str) {
         let on_disk = self.store.read().ok().map(|disk| Fingerprint::of(&disk));
         if on_disk.is_none() || on_disk != self.fingerprint || self.is_refused() {
-            self.copy_running(Some(text));
+            self.copy_running(running, Some(text));
         }
     }
 
@@ -151,12 +150,12 @@ impl Copier {
     ///
     /// A copy that is gone is written again, but not at once: some editors take the old file away
     /// before they write the new one.
-    pub(super) fn poll(&mut self) {
+    pub(super) fn poll(&mut self, running: &SiteView) {
         let stamp = self.store.stamp();
-        let has_site = *self.shared.site().topology != Topology::default();
+        let has_site = *running.topology != Topology::default();
         if stamp == self.stamp {
             if stamp.is_none() && has_site {
-                self.copy_running(None);
+                self.copy_running(running, None);
             }
             return;
         }

@@ -13,6 +13,7 @@ mod backup;
 pub(crate) mod durable;
 mod last_document;
 mod reuse_marker;
+mod marker;
 
 use std::fs;
 use std::io;
@@ -26,6 +27,7 @@ use bridge_model::types::Revision;
 use parking_lot::Mutex;
 
 use self::reuse_marker::MarkerFile;
+use self::marker::Marker;
 
 /// Where the cluster's store is, in the state folder.
 pub const CLUSTER_FOLDER: &str = "cluster";
@@ -105,7 +107,7 @@ pub struct WriteError {
 pub struct SiteStore {
     site: PathBuf,
     revision: PathBuf,
-    leases: PathBuf,
+    leases: Arc<Marker>,
     last_document: PathBuf,
     marker: Arc<MarkerFile>,
     known: Arc<Mutex<Known>>,
@@ -129,7 +131,7 @@ fn stamp_of(path: &Path) -> Option<Stamp> {
 impl SiteStore {
     /// The site file `site`, with its revision noted in the directory `state`.
     pub fn new(site: &Path, state: &Path) -> Self {
-        let (revision, leases) = (state.join("revision"), state.join("leases"));
+        let (revision, leases) = (state.join("revision"), Marker::load(state.join("leases")));
         Self {
             site: site.to_owned(),
             revision,
@@ -143,20 +145,12 @@ impl SiteStore {
     /// Whether this host forwarded by leases when it ran last. Then others may have taken over since, and it
     /// must not go by the site file alone.
     pub fn needs_leases(&self) -> bool {
-        self.leases.exists()
+        self.leases.get()
     }
 
-    /// Notes whether it does.
+    /// Notes whether it does. A full or hung disk gets the note when it recovers.
     pub fn note_leases(&self, needed: bool) -> Result<(), WriteError> {
-        if needed {
-            return durable::replace(&self.leases, b"");
-        }
-        match fs::remove_file(&self.leases) {
-            Err(source) if source.kind() != io::ErrorKind::NotFound => {
-                Err(WriteError { path: self.leases.clone(), step: "remove", source })
-            }
-            _ => Ok(()),
-        }
+        self.leases.set(needed)
     }
 
     /// The path of the site file.
