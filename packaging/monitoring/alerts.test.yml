@@ -99,6 +99,22 @@ tests:
         exp_samples:
           - {labels: '{alertname="SluiceStoreUnusable"}', value: 1}
 
+  - name: a disk alerts once, however many hosts report it
+    interval: 1m
+    input_series:
+      - series: 'sluice_disk_low{job="sluice", instance="w", host="w-1"}'
+        values: 1x6
+      - series: 'sluice_disk_failing{job="sluice", instance="b", host="gw-b"}'
+        values: 1x6
+      - series: 'sluice_condition{job="sluice", instance="a", host="gw-a", code="DISK_LOW", severity="warning", object="members/w-1"}'
+        values: 1x6
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="SluiceDiskLow"}', value: 1}
+          - {labels: '{alertname="SluiceDiskFailing"}', value: 1}
+
   - name: a host that stays behind
     interval: 1m
     input_series:

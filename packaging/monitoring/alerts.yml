@@ -16,7 +16,7 @@ groups:
             sluice status --all-hosts
 
       - alert: SluiceNoQuorum
-        expr: (sluice_cluster_has_quorum * sluice_cluster_has_leader == 0) and sluice_cluster_store_usable == 1
+        expr: (sluice_cluster_has_quorum * sluice_cluster_has_leader == 0) and sluice_cluster_store_usable == 1 unless sluice_disk_failing == 1
         for: 1m
         labels: {severity: critical}
         annotations:
@@ -32,6 +32,26 @@ groups:
         annotations:
           summary: "{{ $labels.host }} cannot use its copy of the cluster's store"
           description: "It refuses changes and does not vote. Run the command on {{ $labels.host }}."
+          commands: |
+            sluice cluster status
+
+      - alert: SluiceDiskLow
+        expr: sluice_disk_low == 1
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "{{ $labels.host }} has little space left for its state folder"
+          description: When the disk is full, the member stops voting.
+          commands: |
+            sluice cluster status
+
+      - alert: SluiceDiskFailing
+        expr: sluice_disk_failing == 1
+        for: 1m
+        labels: {severity: critical}
+        annotations:
+          summary: "Writes to the state folder of {{ $labels.host }} hang or fail"
+          description: The member cannot vote, so changes stop if another voter fails.
           commands: |
             sluice cluster status
 
@@ -247,7 +267,7 @@ groups:
       # does not alert beside its cause, unless it is an error and the cause only a warning.
       - alert: SluiceError
         expr: |
-          sluice_condition{severity="error", code!~"WORKER_STALLED|NO_LEADER|STORE_UNAVAILABLE|CERTIFICATE_EXPIRED|VLANS_DOWN|VLANS_DUPLICATED"}
+          sluice_condition{severity="error", code!~"WORKER_STALLED|NO_LEADER|STORE_UNAVAILABLE|LOG_DIVERGED|CERTIFICATE_EXPIRED|VLANS_DOWN|VLANS_DUPLICATED"}
             unless on (job, instance, cause)
           label_replace(sluice_condition{severity="error", cause=""}, "cause", "$1", "code", "(.+)")
         for: 1m
@@ -262,7 +282,8 @@ groups:
       - alert: SluiceWarning
         expr: |
           sluice_condition{severity="warning", cause="",
-            code!~"MEMBER_SILENT|HEARTBEAT_PATH_LOST|CERTIFICATE_EXPIRING|LAG_MEMBER_OUT|STATION_FLAPPING|PATH_MTU"}
+            code!~"MEMBER_SILENT|HEARTBEAT_PATH_LOST|CERTIFICATE_EXPIRING|LAG_MEMBER_OUT|STATION_FLAPPING|PATH_MTU",
+            code!~"DISK_LOW|DISK_FAILING|MEMBER_STORE_UNAVAILABLE"}
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -60,6 +60,8 @@ pub enum Order {
     SendDigests(BTreeSet<NodeId>, Vec<FrameDigest>),
     /// Fail on purpose for a while: on one segment, or as a whole.
     Drill(Option<Name>),
+    /// Whether to neither send nor take heartbeats, because this member's generations are not the cluster's.
+    Diverged(bool),
     /// What others say has failed, for a host that hears no heartbeats.
     Failed(Failed),
 }
@@ -210,6 +212,7 @@ pub struct Member {
     failed: Failed,
     next_overview: Duration,
     drill: Option<Drill>,
+    is_diverged: bool,
     stalls: Stalls,
     actions: Vec<Action>,
 }
@@ -315,6 +318,7 @@ impl Member {
                 self.drill = Some(Drill { segment, end: now + self.timing().drill() });
                 self.tell_unusable(now);
             }
+            Order::Diverged(is_diverged) => self.is_diverged = is_diverged,
             Order::SendDigests(to, frames) if !self.is_muted() => {
                 self.actions.push(Action::SendDigests(to, frames));
             }
@@ -327,9 +331,9 @@ impl Member {
         self.leases.as_ref().map(LeaseMachine::timing).unwrap_or_default()
     }
 
-    /// Whether a drill cuts this host off from all heartbeats.
+    /// Whether a drill or a diverged log cuts this host off from all heartbeats.
     const fn is_muted(&self) -> bool {
-        matches!(self.drill, Some(Drill { segment: None, .. }))
+        self.is_diverged || matches!(self.drill, Some(Drill { segment: None, .. }))
     }
 
     fn tell_unusable(&mut self, now: Duration) {

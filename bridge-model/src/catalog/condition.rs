@@ -110,9 +110,14 @@ conditions! {
         details: "The revision is valid for the site and for the member that checked it, but this host lacks something that it needs. If the site is over a limit, `sluice check -f FILE` on an export shows by how much. The condition clears when the whole site runs here. See docs/ops/limits.md.";
     StoreUnavailable = "STORE_UNAVAILABLE", Error,
         meaning: "This member cannot use its copy of the cluster's store.",
-        effect: "Forwarding continues with the last revision. This host refuses changes and does not vote.",
+        effect: "Forwarding continues. This host refuses changes and does not vote. If the store has been open since the start, the host follows the other members in memory and takes part in fail-over.",
         remedy: "Do what the message says. sluiced retries every few seconds and needs no restart.",
         details: "A full or read-only file system is retried until it works. A damaged store has to be removed by hand, and the host then joins again as a new member. A host that was removed from its cluster also reports this.";
+    LogDiverged = "LOG_DIVERGED", Error,
+        meaning: "This member has committed changes that the leader's log lacks. A voter has gone back to an older disk, such as a VM snapshot.",
+        effect: "This member keeps its copy and refuses that leader. It holds no lease, does not arbitrate, and refuses changes. The other members run without the lost changes.",
+        remedy: "Save this member's site with `sluice export`. Then remove the member, join it again with an empty state folder, and apply what is missing.",
+        details: "\"A reverted disk\" in docs/ops/disks.md has the steps. The condition also clears if a leader with the same log returns.";
     CertificateExpired = "CERTIFICATE_EXPIRED", Error,
         meaning: "A certificate or CA that this host uses has expired.",
         effect: "New connections that depend on it fail, from remote clients or between members. A host that is cut off keeps forwarding with the last site it knew.",
@@ -279,6 +284,20 @@ conditions! {
         effect: "The change is safe in the cluster's store. After a restart, this host would forward with the older site file until it has read the store.",
         remedy: "Free space on the file systems of the site file and of the `state` directory, and make both writable for sluiced.",
         details: "sluiced retries every five seconds, and the condition clears when the file is written. Nothing is lost meanwhile: a change is acknowledged only when it is in the cluster's store.";
+    DiskLow = "DISK_LOW", Warning,
+        meaning: "The file system of a member's state folder has little space left.",
+        effect: "None yet. Below 16 MiB a leader refuses changes to the site, and with no space a member stops voting. Fail-over keeps working.",
+        remedy: "Free space on the file system that the message names.",
+        details: "The threshold is a tenth of the file system, but at least 24 MiB and at most 256 MiB. Each host reports its own disk, and those of the gateways and witnesses.";
+    DiskFailing = "DISK_FAILING", Warning,
+        meaning: "A write to a member's state folder has failed, or has not finished within five seconds.",
+        effect: "That member cannot vote or lead, so changes stop if another voter fails. It follows the others in memory, and fail-over keeps working.",
+        remedy: "Check that member's disk and kernel log. It recovers without a restart.",
+        details: "Each member tests its disk with one small write every five seconds. Each host reports its own disk, and those of the gateways and witnesses.";
+    MemberStoreUnavailable = "MEMBER_STORE_UNAVAILABLE", Warning,
+        meaning: "Another gateway or witness cannot use its store, or its log contradicts the leader's.",
+        effect: "That member stores no changes, so changes stop if another voter fails.",
+        remedy: "Do what the message says, on that member.";
     MemberSilent = "MEMBER_SILENT", Warning,
         meaning: "This host has not heard from another cluster member for several seconds.",
         effect: "What that member last reported may be out of date. Without a majority of the voters, nothing can be changed.",

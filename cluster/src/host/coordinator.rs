@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bridge_model::assignment::{Assignment, Generation, Incarnation};
 use bridge_model::replicated::{self, LogVersion, NodeId, Replicated};
-use cluster_raft::node::Node;
 use cluster_raft::store::Identity;
 use failover::Timing;
 use failover::coordinator::{self, Action, Coordinator, Event};
@@ -26,9 +25,8 @@ const FORMAT_CHECK: Duration = Duration::from_millis(500);
 /// How often host names are resolved again.
 const RESOLVE: Duration = Duration::from_secs(30);
 
-/// Runs for as long as this node does.
-pub(super) async fn run(shared: Arc<Shared>, node: Node, me: Identity, leases: Leases) {
-    let mut states = node.follow();
+/// Runs for as long as the host is this member, whatever becomes of its store.
+pub(super) async fn run(shared: Arc<Shared>, me: Identity, leases: Leases) {
     let mut heard = shared.heard.subscribe();
     // Without a descriptor to spare, failures are found at the next review.
     let failures = leases.failures().ok();
@@ -38,7 +36,7 @@ pub(super) async fn run(shared: Arc<Shared>, node: Node, me: Identity, leases: L
     let (proposal, told) = (JoinSet::new(), Told::default());
     let underlay = Underlay::new(Arc::clone(&shared), leases.clone(), me.node);
     let mut driver =
-        Driver { coordinator, started, shared, node, me, leases, underlay, proposal, told };
+        Driver { coordinator, started, shared, me, leases, underlay, proposal, told };
     loop {
         let failure = async {
             match &failures {
@@ -57,23 +55,23 @@ pub(super) async fn run(shared: Arc<Shared>, node: Node, me: Identity, leases: L
             // A host that hears no arbiters is told of failures.
             Ok(()) = heard.changed(), if !driver.told.has_begun => {}
         }
-        if states.has_changed().is_err() {
-            return;
-        }
-        let state = states.borrow_and_update().clone();
+        let state = driver.shared.newest().state;
+        driver.tell_divergence();
         driver.tell_addresses(&state).await;
         driver.follow(&state);
         driver.underlay.follow(&state);
         let overview = driver.leases.overview();
         driver.share_failures(&overview);
         if driver.told.has_begun {
-            let leader = driver.node.status().leader;
+            let leader = driver.shared.status().leader;
             driver.handle(Event::Review { state: &state, overview: &overview, leader });
         }
     }
 }
 
-async fn propose(shared: Arc<Shared>, node: Node, assignment: Box<Assignment>) {
+async fn propose(shared: Arc<Shared>, assignment: Box<Assignment>) {
+    // Without a store this member leaves the proposal to the next one.
+    let Ok(node) = shared.node() else { return };
     let generation = assignment.generation;
     match node.propose(replicated::Action::Grant(assignment), author(&shared), None).await {
         Ok(_) => tracing::info!(%generation, "a new forwarder assignment is in effect"),
@@ -87,7 +85,6 @@ struct Driver {
     coordinator: Coordinator,
     started: Instant,
     shared: Arc<Shared>,
-    node: Node,
     me: Identity,
     leases: Leases,
     underlay: Underlay,
@@ -100,6 +97,7 @@ struct Driver {
 #[derive(Default)]
 struct Told {
     has_begun: bool,
+    is_diverged: Option<bool>,
     addresses: BTreeMap<NodeId, String>,
     resolved: Option<Instant>,
     format: Format,
@@ -115,14 +113,20 @@ impl Driver {
             match action {
                 Action::Tell(order) => self.leases.tell(Order::Member(order)),
                 Action::Propose(assignment) => {
-                    let (shared, node) = (Arc::clone(&self.shared), self.node.clone());
                     self.proposal = JoinSet::new();
-                    self.proposal.spawn(propose(shared, node, assignment));
+                    self.proposal.spawn(propose(Arc::clone(&self.shared), assignment));
                 }
                 Action::Impossible(error) => {
                     tracing::error!(%error, "cannot assign designated forwarders across so many hosts");
                 }
             }
+        }
+    }
+
+    fn tell_divergence(&mut self) {
+        let is_diverged = self.shared.divergence().is_some();
+        if self.told.is_diverged.replace(is_diverged) != Some(is_diverged) {
+            self.leases.tell(Order::Member(member::Order::Diverged(is_diverged)));
         }
     }
 

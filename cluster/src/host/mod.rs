@@ -17,9 +17,9 @@ mod certificates;
 mod coordinator;
 mod coverage;
 mod directory;
+mod disk;
 mod drained;
 mod failures;
-mod free_space;
 mod gossip;
 mod keys;
 mod membership;
@@ -27,6 +27,7 @@ mod order;
 mod report;
 mod runtime;
 mod state;
+mod storage_fault;
 #[cfg(test)]
 mod tests;
 mod underlay;
@@ -57,6 +58,7 @@ use self::order::Order;
 pub use self::report::{Heard, Report, SILENCE, stranded};
 use self::runtime::supervisor;
 use self::state::Shared;
+pub use self::storage_fault::{FaultKind, StorageFault};
 use crate::leases::Leases;
 pub use crate::transport::relay::{Answerer, Call};
 
@@ -195,6 +197,21 @@ impl Cluster {
     /// Why the store cannot be used, or that this host was removed, while that lasts.
     pub fn trouble(&self) -> Option<String> {
         self.shared.trouble()
+    }
+
+    /// The worst problem with this member's disk or store.
+    pub fn storage_fault(&self) -> Option<StorageFault> {
+        self.shared.storage_fault()
+    }
+
+    /// What is wrong with the disk itself.
+    pub(crate) fn disk_fault(&self) -> Option<FaultKind> {
+        self.shared.disk_fault().map(|fault| fault.kind)
+    }
+
+    /// The free space of the state folder, in bytes.
+    pub(crate) fn disk_free_bytes(&self) -> Option<u64> {
+        self.shared.disk.free_bytes()
     }
 
     /// Its options.

@@ -13,6 +13,8 @@ use failover::member::Failed;
 use failover::paths::notice::Secret;
 use proto::{cluster, v1};
 
+use super::StorageFault;
+
 /// A member that says nothing for so long may be gone: its stations are looked for everywhere again.
 pub const SILENCE: Duration = Duration::from_secs(5);
 
@@ -23,6 +25,8 @@ pub struct Report {
     pub version: String,
     /// The newest log version that it supports. The cluster fills this in.
     pub log_version: LogVersion,
+    /// What is wrong with its disk or store. The cluster fills this in.
+    pub storage: Option<StorageFault>,
     /// The revision that all its workers run.
     pub programmed: Revision,
     /// The newest revision that it could not compile, and why.
@@ -76,6 +80,7 @@ impl From<Report> for cluster::Report {
         Self {
             version: report.version,
             log_version: report.log_version.get(),
+            storage: report.storage.map(Into::into),
             programmed: report.programmed.0,
             refused: refused.0,
             refusal,
@@ -143,6 +148,7 @@ impl From<cluster::Report> for Report {
         Self {
             version: report.version,
             log_version: LogVersion::from_wire(report.log_version),
+            storage: report.storage.map(Into::into),
             programmed: Revision(report.programmed),
             refused,
             applied: report.applied,
@@ -167,6 +173,10 @@ mod tests {
         let report = Report {
             version: "1.2".into(),
             log_version: LogVersion::V2,
+            storage: Some(StorageFault {
+                kind: crate::host::FaultKind::Low,
+                message: "8 MiB".into(),
+            }),
             programmed: Revision(7),
             refused: Some((Revision(8), "no such interface".into())),
             applied: 9,

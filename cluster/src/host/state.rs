@@ -1,6 +1,8 @@
 //! What the tasks of a host's part in a cluster have in common: it lives as long as the process, while
 //! nodes come and go.
 
+mod storage;
+
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
 use std::sync::{Arc, OnceLock, Weak};
@@ -11,7 +13,7 @@ use bridge_model::replicated::{ClusterId, LogVersion, Member, NodeId, Replicated
 use bridge_model::topology::Topology;
 use bridge_model::types::Revision;
 use cluster_mac_sync::{Limits, Registry};
-use cluster_raft::node::{NearlyFull, Node, NodeStatus};
+use cluster_raft::node::{NearlyFull, Node, NodeStatus, StateAt};
 use cluster_raft::store::Identity;
 use cluster_security::reload::Material;
 use failover::coverage::{Coverage, Sightings};
@@ -25,9 +27,10 @@ use tokio::sync::watch;
 use tokio::time::Instant;
 
 use super::directory::Directory;
+use super::disk::{self, Disk};
 use super::gossip::Gossip;
 use super::keys::Trust;
-use super::{Heard, Options, Report, free_space};
+use super::{FaultKind, Heard, Options, Report};
 use crate::leases::Leases;
 use crate::transport::relay::Answerer;
 
@@ -45,6 +48,11 @@ pub(crate) struct RemoteApi {
 pub(crate) struct Shared {
     pub(crate) options: Options,
     pub(crate) directory: Directory,
+    pub(crate) disk: Disk,
+    /// The latest state from the node or, while that cannot store, from other members.
+    newest: Mutex<StateAt>,
+    /// Held while `newest` is replaced and published.
+    advancing: Mutex<()>,
     started: Instant,
     current: Mutex<Current>,
     state: watch::Sender<Arc<Replicated>>,
@@ -102,6 +110,9 @@ impl Shared {
     pub(crate) fn new(options: Options) -> Self {
         let directory = Directory::new(&options.directory);
         Self {
+            disk: Disk::new(directory.path()),
+            newest: Mutex::default(),
+            advancing: Mutex::default(),
             directory,
             started: Instant::now(),
             current: Mutex::default(),
@@ -140,7 +151,7 @@ impl Shared {
     /// Why changes must be refused so that housekeeping has room, if so.
     pub(crate) fn nearly_full(&self) -> NearlyFull {
         let directory = self.directory.clone();
-        Arc::new(move || free_space::shortage(directory.path()))
+        Arc::new(move || disk::shortage(directory.path()))
     }
 
     // ---- the node ----
@@ -159,8 +170,14 @@ impl Shared {
         self.current.lock().begun.filter(|(who, _)| *who == me).map(|(_, index)| index)
     }
 
+    /// Only the first call for an identity counts: a process has one incarnation.
     pub(crate) fn set_begun(&self, me: Identity, index: u64) {
-        self.current.lock().begun = Some((me, index));
+        let mut current = self.current.lock();
+        if current.begun.is_none_or(|(who, _)| who != me) {
+            current.begun = Some((me, index));
+            drop(current);
+            self.with_macs(|registry| registry.begin(index));
+        }
     }
 
     /// Gives up the node: from here on nobody else holds it for longer than a request.
@@ -196,10 +213,16 @@ impl Shared {
     }
 
     pub(crate) fn applied_index(&self) -> Option<u64> {
-        self.current.lock().node.as_ref().map(Node::applied_index)
+        let stored = self.current.lock().node.as_ref().map(Node::applied_index);
+        stored.max(Some(self.newest.lock().index).filter(|index| *index > 0))
     }
 
     pub(crate) fn status(&self) -> NodeStatus {
+        let status = self.node_status();
+        NodeStatus { applied_index: status.applied_index.max(self.newest.lock().index), ..status }
+    }
+
+    fn node_status(&self) -> NodeStatus {
         let current = self.current.lock();
         if let Some(node) = &current.node {
             return node.status();
@@ -379,6 +402,11 @@ impl Shared {
         report.notice_secret = self.notice_secret.get().copied();
         report.sightings = self.sightings.lock().clone();
         report.log_version = LogVersion::NEWEST;
+        report.storage = self.storage_fault();
+        if report.storage.as_ref().is_some_and(|fault| fault.kind == FaultKind::Diverged) {
+            // These numbers mean something else in the cluster's history.
+            (report.programmed, report.applied, report.failed) = Default::default();
+        }
         report
     }
 
@@ -417,6 +445,7 @@ impl Shared {
 
     /// This host has another number: those of the members mean other hosts now.
     pub(crate) fn renumber(&self, node: NodeId) {
+        *self.newest.lock() = StateAt::default();
         self.with_gossip(|gossip, macs| {
             *gossip = Gossip::default();
             macs.set_node(node);

@@ -14,7 +14,7 @@ use failover::Vids;
 use failover::coverage::Coverage;
 
 use super::{Description, Scrape, Series};
-use crate::host::{Cluster, SILENCE};
+use crate::host::{Cluster, FaultKind, SILENCE};
 
 type Family = super::Family<Sample>;
 
@@ -49,7 +49,11 @@ impl MemberMetrics {
             role: own.map_or(cluster.options().role, |member| member.role),
             started: self.started,
             revision: state.revision.0,
-            is_store_usable: cluster.trouble().is_none() && status.stopped.is_none(),
+            is_store_usable: cluster.trouble().is_none()
+                && status.stopped.is_none()
+                && cluster.storage_fault().is_none_or(|fault| fault.kind != FaultKind::Diverged),
+            disk_fault: cluster.disk_fault(),
+            disk_free_bytes: cluster.disk_free_bytes(),
             members: members(cluster, &state, &status),
             heartbeat_gap_max: cluster.leases().map(|leases| leases.overview().held_up_max),
             heartbeat_paths: heartbeat_paths(cluster, &state),
@@ -73,6 +77,8 @@ struct Sample {
     started: Duration,
     revision: u64,
     is_store_usable: bool,
+    disk_fault: Option<FaultKind>,
+    disk_free_bytes: Option<u64>,
     status: NodeStatus,
     members: Vec<MemberSample>,
     gateway_bridges: Vec<Name>,
@@ -219,8 +225,26 @@ const FAMILIES: &[Family] = &[
     Family::gauge(
         "sluice_cluster_store_usable",
         &[],
-        "0 while this member cannot use its store, or after it was removed from the cluster.",
+        "0 while this member cannot use its store or its log contradicts the leader's, and after it was removed from the cluster.",
         |sample, out| out.flag(&[], sample.is_store_usable),
+    ),
+    Family::gauge(
+        "sluice_disk_free_bytes",
+        &[],
+        "Free space on the file system of the state folder.",
+        |sample, out| sample.disk_free_bytes.map_or(Ok(()), |bytes| out.put(&[], bytes)),
+    ),
+    Family::gauge(
+        "sluice_disk_low",
+        &[],
+        "1 if the state folder has little space left (DISK_LOW).",
+        |sample, out| out.flag(&[], sample.disk_fault == Some(FaultKind::Low)),
+    ),
+    Family::gauge(
+        "sluice_disk_failing",
+        &[],
+        "1 if writes to the state folder hang or fail (DISK_FAILING).",
+        |sample, out| out.flag(&[], sample.disk_fault == Some(FaultKind::Failing)),
     ),
     Family::gauge(
         "sluice_cluster_revision",

@@ -451,6 +451,8 @@ impl Agent {
         let view = ClusterView {
             leaderless: status.leaderless,
             trouble: self.cluster.trouble(),
+            storage: self.cluster.storage_fault(),
+            member_storage: cluster::host::StorageFault::of_voters(&state, &reports),
             rotation: state.rotation_progress(),
             silent,
             lost_paths: lost_paths(&state, &missing.paths),

@@ -150,6 +150,10 @@ pub struct ClusterView {
     pub leaderless: Option<Duration>,
     /// Why the store cannot be used, if so.
     pub trouble: Option<String>,
+    /// What is wrong with this host's disk or store.
+    pub storage: Option<cluster::host::StorageFault>,
+    /// The same of the other gateways and witnesses.
+    pub member_storage: Vec<(Name, cluster::host::StorageFault)>,
     /// The CA rotation in progress.
     pub rotation: Option<RotationProgress>,
     /// Members that were not heard for a while.

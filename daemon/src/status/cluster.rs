@@ -7,7 +7,7 @@ use bridge_model::types::Name;
 use cluster::security::expiry::Expiry;
 use failover::paths::Path;
 
-use super::HOST;
+use super::{HOST, storage};
 use crate::state::conditions::{Condition, Reason};
 use crate::state::{ClusterView, Observed};
 
@@ -27,7 +27,7 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     // Whoever cannot take part in the cluster knows nothing of a leader.
     let is_refused = observed.expiring.iter().any(Expiry::cuts_off);
     let leaderless =
-        view.leaderless.filter(election).filter(|_| view.trouble.is_none() && !is_refused);
+        view.leaderless.filter(election).filter(|_| !storage::hides_leader(view) && !is_refused);
     if leaderless.is_some() {
         let condition = Condition::new(Reason::NoLeader, HOST, "the cluster has no leader");
         list.push(Condition { age: leaderless, ..condition });
@@ -36,6 +36,7 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         let condition = Condition::new(Reason::LeaseLost, HOST, lease_lost(view));
         list.push(Condition { age: view.unleased, ..condition });
     }
+    storage::conditions(view, list);
     let mut add = |reason, object: &str, message: String| {
         list.push(Condition::new(reason, object, message));
     };
@@ -172,6 +173,8 @@ mod tests {
             pulse_gap_max: None,
             leaderless: Some(minute),
             trouble: None,
+            storage: None,
+            member_storage: Vec::new(),
             probe_envelope: wire::probe::Envelope::Quiet,
             rotation: Some(RotationProgress { phase: RotationPhase::Reissue, waiting: Vec::new() }),
             silent: vec!["gw-b".parse().unwrap()],

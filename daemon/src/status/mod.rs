@@ -8,6 +8,7 @@ mod lags;
 mod nics;
 mod overlay;
 mod site;
+mod storage;
 mod summary;
 
 use std::collections::{BTreeMap, BTreeSet};

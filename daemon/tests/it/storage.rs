@@ -133,10 +133,11 @@ fn a_full_state_disk_refuses_changes_loses_no_frame_and_recovers() {
     for sent in 0..100 {
         cross(&trunk, &guest, sent);
     }
+    wait_for("the warning", || condition(&client, "DISK_LOW"));
 
     fs::remove_file(ballast).unwrap();
     assert!(apply(&client, "bridges: [{name: db, vni: 7}]").unwrap().programmed);
-    assert_eq!(client.conditions(), []);
+    wait_for("no condition", || client.conditions().is_empty().then_some(()));
     gateway.stop();
 }
 

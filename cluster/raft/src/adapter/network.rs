@@ -25,9 +25,10 @@ use proto::cluster::{self, peer_request, peer_response};
 use tokio::time::Instant;
 
 use super::contact::Contact;
+use crate::store::Store;
 use crate::transport::{CallError, Callee, Lane, Transport};
 use crate::types::convert::{
-    log_id_from_proto, log_id_to_proto, membership_to_proto, vote_from_proto, vote_to_proto,
+    Vote, log_id_from_proto, log_id_to_proto, membership_to_proto, vote_from_proto, vote_to_proto,
 };
 use crate::types::entry::entry_to_proto;
 use crate::types::{Peer, TypeConfig};
@@ -132,13 +133,18 @@ impl Links {
 
 /// Makes [`Link`]s.
 #[derive(Clone, Debug)]
-pub(crate) struct Network(pub(crate) Arc<Links>);
+pub(crate) struct Network(pub(crate) Arc<Links>, pub(crate) Store);
 
 impl RaftNetworkFactory<TypeConfig> for Network {
     type Network = Link;
 
     async fn new_client(&mut self, target: u64, node: &Peer) -> Link {
-        Link { links: Arc::clone(&self.0), node: NodeId(target), address: node.address.clone() }
+        Link {
+            links: Arc::clone(&self.0),
+            store: self.1.clone(),
+            node: NodeId(target),
+            address: node.address.clone(),
+        }
     }
 }
 
@@ -146,6 +152,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
 #[derive(Debug)]
 pub(crate) struct Link {
     links: Arc<Links>,
+    store: Store,
     node: NodeId,
     address: String,
 }
@@ -184,6 +191,13 @@ impl Link {
         }
     }
 
+    /// The vote in an answer to `own`. A later leadership of this member is one that a reverted disk has lost, and
+    /// openraft would resume it without its entries.
+    fn answered_vote(&self, answered: cluster::Vote, own: Vote) -> Vote {
+        let is_lost = answered.node == self.links.node.0 && answered.term > own.leader_id.term;
+        vote_from_proto(cluster::Vote { committed: answered.committed && !is_lost, ..answered })
+    }
+
     /// How long a message of this size may take.
     fn limit(&self, octets: usize) -> Duration {
         let octets = u64::try_from(octets).unwrap_or(u64::MAX);
@@ -209,6 +223,7 @@ impl RaftNetwork<TypeConfig> for Link {
             previous: rpc.prev_log_id.as_ref().map(log_id_to_proto),
             entries: rpc.entries.iter().map(entry_to_proto).collect(),
             committed: rpc.leader_commit.as_ref().map(log_id_to_proto),
+            previous_at_ms: rpc.prev_log_id.and_then(|id| self.store.command_time(id)),
         };
         let octets = request.encoded_len();
         if octets > APPEND_OCTETS && rpc.entries.len() > 1 {
@@ -225,14 +240,16 @@ impl RaftNetwork<TypeConfig> for Link {
         };
         let outcome = match (answer.outcome(), answer.vote) {
             (cluster::append_response::Outcome::Success, _) => AppendEntriesResponse::Success,
-            (cluster::append_response::Outcome::Conflict, _) => AppendEntriesResponse::Conflict,
+            (cluster::append_response::Outcome::Conflict, _) if rpc.prev_log_id.is_some() => {
+                AppendEntriesResponse::Conflict
+            }
             (cluster::append_response::Outcome::Partial, _) => {
                 AppendEntriesResponse::PartialSuccess(answer.matched.map(log_id_from_proto))
             }
             (cluster::append_response::Outcome::HigherVote, Some(higher))
                 if vote_from_proto(higher) > rpc.vote =>
             {
-                return Ok(AppendEntriesResponse::HigherVote(vote_from_proto(higher)));
+                return Ok(AppendEntriesResponse::HigherVote(self.answered_vote(higher, rpc.vote)));
             }
             _ => return Err(unreachable(&LinkError::Nonsense(self.callee(Lane::Control)))),
         };
@@ -274,7 +291,7 @@ impl RaftNetwork<TypeConfig> for Link {
             peer_response::Message::Snapshot(cluster::SnapshotResponse {
                 vote: Some(vote),
                 ..
-            }) => Ok(InstallSnapshotResponse { vote: vote_from_proto(vote) }),
+            }) => Ok(InstallSnapshotResponse { vote: self.answered_vote(vote, rpc.vote) }),
             _ => Err(unreachable(&LinkError::Nonsense(self.callee(Lane::Bulk)))),
         }
     }

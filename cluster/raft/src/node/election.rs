@@ -64,7 +64,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
 
 /// Whether this member may stand.
 enum Standing {
-    /// It leads, or does not vote.
+    /// It leads, does not vote, or could not store its vote.
     No,
     /// It is the only voter: nobody else must be asked.
     Alone,
@@ -75,7 +75,10 @@ enum Standing {
 fn standing(shared: &Shared, metrics: &Metrics) -> Standing {
     let membership = metrics.membership_config.membership();
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
-    if metrics.state == ServerState::Leader || !voters.contains(&shared.node.0) {
+    if metrics.state == ServerState::Leader
+        || !voters.contains(&shared.node.0)
+        || shared.is_disk_hung()
+    {
         return Standing::No;
     }
     let state = shared.state();

@@ -20,6 +20,7 @@ use tokio::time::Instant;
 use super::propose::{Attempt, unknown};
 use super::shared::Shared;
 use super::{authorisation, validate};
+use crate::store::LeaderLog;
 use crate::transport::Handler;
 use crate::types::convert::{Malformed, log_id_from_proto, log_id_to_proto, vote_to_proto};
 
@@ -96,6 +97,12 @@ impl PeerHandler {
             return Err(error(Reason::WrongSender, format!("{from} does not vote")));
         }
         shared.contact.heard(from);
+        // openraft waits for the disk, and would queue these without bound.
+        if request.message.as_ref().is_some_and(authorisation::is_of_voters)
+            && shared.is_disk_hung()
+        {
+            return Err(error(Reason::Stopped, "this member's disk does not answer"));
+        }
         Ok(())
     }
 
@@ -110,6 +117,9 @@ impl PeerHandler {
             Some(Asked::Elect(request)) => self.elect(from, request).await,
             Some(Asked::Hash(request)) => self.hash(request).await,
             Some(Asked::Admin(request)) => self.admin(from, request).await,
+            Some(Asked::Fetch(request)) => {
+                self.shared.fetch(request.after).await.map(Said::Fetch).map_err(|why| stopped(&why))
+            }
             Some(Asked::Version(_)) => {
                 Ok(Said::Version(cluster::VersionResponse { log_version: replicated::VERSION }))
             }
@@ -125,12 +135,17 @@ impl PeerHandler {
 
     async fn append(&self, from: u64, request: cluster::AppendRequest) -> Answered {
         let applied = self.shared.raft.data_metrics().borrow().last_applied.map(|id| id.index);
+        let log = LeaderLog::of_append(&request);
         let request = validate::append(request, from, self.term(), applied);
         let request = request.map_err(malformed(from))?;
+        self.shared.check_history(&log).map_err(|why| stopped(&why))?;
         let answer = self.shared.raft.append_entries(request).await;
         let mut response = cluster::AppendResponse::default();
         match answer.map_err(|why| stopped(&why))? {
             AppendEntriesResponse::Success => {
+                if let Some(last) = log.last() {
+                    self.shared.note_agreement(last.index);
+                }
                 response.set_outcome(cluster::append_response::Outcome::Success);
             }
             AppendEntriesResponse::PartialSuccess(matched) => {
@@ -190,6 +205,8 @@ impl PeerHandler {
 
     async fn snapshot(&self, from: u64, request: cluster::SnapshotRequest) -> Answered {
         let request = validate::snapshot(request, from, self.term()).map_err(malformed(from))?;
+        let log = LeaderLog::of_snapshot(request.vote, request.meta.last_log_id);
+        self.shared.check_history(&log).map_err(|why| stopped(&why))?;
         if let Some(expected) = self.gap(&request.meta.snapshot_id, request.offset, &request.data) {
             let vote = self.shared.metrics().vote;
             return Ok(Said::Snapshot(cluster::SnapshotResponse {

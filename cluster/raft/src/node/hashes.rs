@@ -83,7 +83,7 @@ impl Shared {
         }
         // It is as large as the state: one at a time, and not on a thread that answers others.
         let busy = || "it is busy with other hash requests".to_owned();
-        let turn = tokio::time::timeout(limit, Arc::clone(&self.hashing).lock_owned()).await;
+        let turn = tokio::time::timeout(limit, Arc::clone(&self.encoding).lock_owned()).await;
         let turn = turn.map_err(|_| busy())?;
         let place = self.places.borrow().clone();
         let hashed = self.store.aside(move || {

@@ -53,6 +53,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
         let sets = metrics.membership_config.membership().get_joint_config().clone();
         if is_quorum(&sets, &followers) {
             heard_at = Instant::now();
+            // Only a commit in its own term shows that the majority has this leader's log.
+            if metrics.last_applied.is_some_and(|id| id.leader_id == metrics.vote.leader_id) {
+                shared.note_agreement(shared.applied());
+            }
         }
         silent_until = match silent_until {
             Some(until) if Instant::now() < until => Some(until),
@@ -72,7 +76,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
             (unflushed, flushed_at) = (first, Instant::now());
         }
         // A leader whose disk hangs commits nothing, and must not keep the others from an election.
-        let is_silent = silent_until.is_some() || flushed_at.elapsed() > shared.timing.election_max;
+        let is_hung = flushed_at.elapsed() > shared.timing.election_max || shared.is_disk_hung();
+        let is_silent = silent_until.is_some() || is_hung;
         shared.links.muted.store(is_silent, Ordering::Relaxed);
         if is_silent {
             continue;

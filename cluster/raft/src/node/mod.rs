@@ -8,6 +8,8 @@
 //! stand for election (`election`), when a leader gives up (`lead`), who votes (`reconcile`).
 
 mod authorisation;
+mod diskless;
+mod divergence;
 mod election;
 mod entry_size;
 mod handler;
@@ -38,12 +40,14 @@ use futures_util::future::BoxFuture;
 use proto::failure::Failure;
 use tokio::sync::watch;
 
+pub use self::diskless::Diskless;
 use self::handler::PeerHandler;
 use self::shared::Shared;
+pub use crate::adapter::state_machine::StateAt;
 use crate::store::{Store, StoreError};
 use crate::transport::{Handler, Transport};
 
-/// What the disk lacks, in words, if it has so little space left that nothing more may be proposed.
+/// What the disk lacks, in words, if it has so little space left that only commands of the reserve are taken. It may block.
 pub type NearlyFull = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 
 /// Reads the wall clock.
@@ -183,6 +187,21 @@ impl Node {
     /// The state, each time it has changed.
     pub fn follow(&self) -> watch::Receiver<Arc<Replicated>> {
         self.shared.state.clone()
+    }
+
+    /// The state and its index, each time entries were applied.
+    pub fn follow_places(&self) -> watch::Receiver<StateAt> {
+        self.shared.places.clone()
+    }
+
+    /// How long the store's write in progress has taken so far.
+    pub fn write_age(&self) -> Duration {
+        self.shared.store.write_age()
+    }
+
+    /// The cause and the remedy, while this member's log contradicts the leader's.
+    pub fn divergence(&self) -> Option<String> {
+        self.shared.divergence()
     }
 
     /// Brings a command to the leader and waits until it is applied there, and here.

@@ -85,10 +85,13 @@ impl Shared {
         if self.handing_over.load(Ordering::Relaxed) || !self.leads() {
             return Attempt::NotTaken;
         }
-        if !makes_room(&command.action)
-            && let Some(shortage) = (self.nearly_full)()
-        {
-            return Attempt::Answered(Err(self.disk_full(&shortage)));
+        if needs_free_space(&command.action) {
+            let nearly_full = Arc::clone(&self.nearly_full);
+            match tokio::time::timeout_at(deadline, self.store.aside(move || nearly_full())).await {
+                Ok(Ok(None)) => {}
+                Ok(Ok(Some(shortage))) => return Attempt::Answered(Err(self.disk_full(&shortage))),
+                Ok(Err(_)) | Err(_) => return Attempt::NotTaken,
+            }
         }
         command.at = command.at.max((self.wall)());
         let _version_change = match self.check_log_version(&mut command, deadline).await {
@@ -193,11 +196,18 @@ fn accepted(answer: Answer) -> Result<Answer, Failure> {
     }
 }
 
-/// These may be what an operator does about a full disk, or end what must not last.
-fn makes_room(action: &Action) -> bool {
+/// Commands that make the state grow. The others use the disk's reserve: fail-over needs them, or an operator does
+/// to deal with the full disk.
+fn needs_free_space(action: &Action) -> bool {
     matches!(
         action,
-        Action::Expel(_) | Action::Revoke(_) | Action::Revert { .. } | Action::Confirm(_)
+        Action::Change(_)
+            | Action::Rollback { .. }
+            | Action::Restore(_)
+            | Action::Found { .. }
+            | Action::Admit { .. }
+            | Action::Mint(_)
+            | Action::Rotate(_)
     )
 }
 

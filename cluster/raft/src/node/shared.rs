@@ -16,6 +16,7 @@ use tokio::sync::{Notify, watch};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
+use super::divergence::Refusals;
 use super::{NearlyFull, Timing, Wall};
 use crate::adapter::contact::Contact;
 use crate::adapter::network::{LinkError, Links};
@@ -59,8 +60,8 @@ pub(super) struct Shared {
     pub(super) transfers: tokio::sync::Mutex<()>,
     /// Held while a member is admitted or the log version is raised: each depends on the other.
     pub(super) version_change: tokio::sync::Mutex<()>,
-    /// One digest of the state at a time.
-    pub(super) hashing: Arc<tokio::sync::Mutex<()>>,
+    /// Held while the whole state is encoded for another member.
+    pub(super) encoding: Arc<tokio::sync::Mutex<()>>,
     /// The membership should be looked at.
     pub(super) reconcile: Notify,
     /// It is being stopped.
@@ -73,6 +74,8 @@ pub(super) struct Shared {
     pub(super) led_until: Mutex<Instant>,
     /// How much of the newest snapshot has come in.
     pub(super) incoming: Mutex<Incoming>,
+    /// Leaders whose log contradicts this one.
+    pub(super) refusals: Mutex<Refusals>,
 }
 
 /// What a member presented when it joined.
@@ -123,6 +126,11 @@ impl Shared {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
         metrics.running_state.as_ref().err().map(ToString::to_string)
+    }
+
+    /// A write has taken longer than any request waits.
+    pub(super) fn is_disk_hung(&self) -> bool {
+        self.store.write_age() > self.timing.patience
     }
 
     /// The newest index that is applied here.
@@ -240,6 +248,9 @@ impl Shared {
     pub(super) fn unusable(&self) -> Option<Failure> {
         if self.is_stopping() {
             return Some(Failure::new(ErrorReason::Stopping, "this member is stopping"));
+        }
+        if let Some(why) = self.divergence() {
+            return Some(Failure::new(ErrorReason::StoreUnavailable, why));
         }
         let why = self.fatal()?;
         let why = self.store.trouble().unwrap_or(why);

@@ -84,7 +84,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
     let raft = Raft::new(
         identity.node.0,
         Arc::new(config(&timing, identity.cluster)),
-        Network(Arc::clone(&links)),
+        Network(Arc::clone(&links), store.clone()),
         LogStore::new(store.clone()),
         machine,
     )
@@ -107,13 +107,14 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         handing_over: AtomicBool::new(false),
         transfers: tokio::sync::Mutex::new(()),
         version_change: tokio::sync::Mutex::new(()),
-        hashing: Arc::default(),
+        encoding: Arc::default(),
         reconcile: Notify::new(),
         stopping: watch::Sender::new(false),
         tasks: Mutex::new(JoinSet::new()),
         leading_since: Mutex::new(None),
         led_until: Mutex::new(started),
         incoming: Mutex::default(),
+        refusals: Mutex::default(),
     });
     {
         let mut tasks = shared.tasks.lock();

@@ -141,7 +141,7 @@ mod tests {
             vote: Some(cluster::Vote { term: 3, node: 7, committed: true }),
             previous: Some(cluster::LogId { term: 2, leader: 7, index: 2 }),
             entries,
-            committed: None,
+            ..Default::default()
         };
         let both = request(vec![unreadable(3), unreadable(4), new.clone()]);
         let taken = append(both.clone(), 7, 3, Some(4)).unwrap();

@@ -3,8 +3,10 @@
 use std::io;
 use std::path::Path;
 use std::sync::Arc;
+use std::time::Duration;
 
 use parking_lot::Mutex;
+use tokio::time::Instant;
 
 use super::StoreError;
 use crate::types::convert::Malformed;
@@ -45,11 +47,25 @@ impl From<redb::Error> for Damage {
 pub(crate) struct Faults {
     path: Arc<Path>,
     failed: Arc<Mutex<Option<StoreError>>>,
+    /// When the write in progress began.
+    writing_since: Arc<Mutex<Option<Instant>>>,
 }
 
 impl Faults {
     pub(super) fn new(path: &Path) -> Self {
-        Self { path: Arc::from(path), failed: Arc::default() }
+        Self { path: Arc::from(path), failed: Arc::default(), writing_since: Arc::default() }
+    }
+
+    pub(super) fn begin_write(&self) {
+        self.writing_since.lock().get_or_insert_with(Instant::now);
+    }
+
+    pub(super) fn end_write(&self) {
+        *self.writing_since.lock() = None;
+    }
+
+    pub(super) fn write_age(&self) -> Duration {
+        self.writing_since.lock().map_or(Duration::ZERO, |since| since.elapsed())
     }
 
     pub(super) fn path(&self) -> &Path {

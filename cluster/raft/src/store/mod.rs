@@ -12,6 +12,7 @@
 //!
 //! **Architecture invariant:** it knows how entries are stored, and not what they do.
 
+mod comparison;
 mod disk;
 mod fault;
 mod queue;
@@ -28,6 +29,7 @@ use std::fs::OpenOptions;
 use std::ops::{Bound, RangeBounds};
 use std::path::{Path, PathBuf};
 use std::sync::Arc;
+use std::time::Duration;
 
 use bridge_model::replicated::{ClusterId, NodeId};
 use parking_lot::Mutex;
@@ -37,6 +39,7 @@ use tokio::sync::oneshot;
 
 use crate::types::convert::{Entry, LogId, Vote};
 
+pub(crate) use comparison::LeaderLog;
 pub(crate) use disk::Snapshot;
 use disk::{Contents, Kept, Op};
 use fault::{Damage, Faults};
@@ -247,6 +250,18 @@ impl Store {
     /// The last failure to write, while it lasts: until the store is opened again.
     pub fn trouble(&self) -> Option<String> {
         self.inner.faults.check().err().map(|why| why.to_string())
+    }
+
+    /// How long the write in progress has taken so far; zero if there is none.
+    pub fn write_age(&self) -> Duration {
+        self.inner.faults.write_age()
+    }
+
+    /// Holds back the writes of an [`Execution::Inline`] store, or lets them through. A backend that blocked
+    /// would stop the whole simulation.
+    #[cfg(any(test, feature = "simulation"))]
+    pub fn hang(&self, hangs: bool) {
+        self.inner.queue.writer.hang(hangs);
     }
 
     /// The vote.

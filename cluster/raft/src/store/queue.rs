@@ -19,7 +19,7 @@ use crate::types::convert::LogId;
 /// The writer, and what does not go to it yet.
 #[derive(Debug)]
 pub(super) struct Queue {
-    writer: Writer,
+    pub(super) writer: Writer,
     waiting: Mutex<Waiting>,
 }
 

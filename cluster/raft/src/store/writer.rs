@@ -29,6 +29,12 @@ pub(super) struct Job {
     done: Option<Done>,
 }
 
+impl std::fmt::Debug for Job {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Job").field("op", &self.op).finish_non_exhaustive()
+    }
+}
+
 /// What has the database open.
 #[derive(Debug)]
 pub(super) enum Writer {
@@ -51,16 +57,18 @@ pub(super) struct Inline {
     database: Database,
     faults: Faults,
     lazy: Vec<Op>,
+    /// The jobs that wait for a simulated hung disk.
+    held: Option<Vec<Job>>,
 }
 
 impl Writer {
     pub(super) fn inline(database: Database, faults: Faults) -> Self {
-        Self::Inline(Mutex::new(Inline { database, faults, lazy: Vec::new() }))
+        Self::Inline(Mutex::new(Inline { database, faults, lazy: Vec::new(), held: None }))
     }
 
     pub(super) fn thread(database: Database, faults: Faults) -> std::io::Result<Self> {
         let (jobs, waiting) = channel();
-        let mut inline = Inline { database, faults: faults.clone(), lazy: Vec::new() };
+        let mut inline = Inline { database, faults: faults.clone(), lazy: Vec::new(), held: None };
         let thread = std::thread::Builder::new()
             .name("store".to_owned())
             .spawn(move || inline.run(&waiting))?;
@@ -72,6 +80,19 @@ impl Writer {
         match self {
             Self::Thread { .. } => Execution::Thread,
             Self::Inline(_) => Execution::Inline,
+        }
+    }
+
+    /// See [`Store::hang`](super::Store::hang).
+    #[cfg(any(test, feature = "simulation"))]
+    pub(super) fn hang(&self, hangs: bool) {
+        let Self::Inline(inline) = self else { return };
+        let mut inline = inline.lock();
+        if hangs {
+            inline.held.get_or_insert_default();
+        } else if let Some(jobs) = inline.held.take() {
+            inline.faults.end_write();
+            inline.work(jobs);
         }
     }
 
@@ -134,6 +155,10 @@ impl Inline {
     }
 
     fn work(&mut self, jobs: Vec<Job>) {
+        if let Some(held) = &mut self.held {
+            self.faults.begin_write();
+            return held.extend(jobs);
+        }
         let mut waiting = Vec::new();
         for Job { op, done } in jobs {
             if done.is_none() && matches!(op, Op::Committed(_)) {
@@ -163,6 +188,9 @@ impl Inline {
         if ops.is_empty() {
             return Ok(());
         }
-        disk::write(&self.database, &ops).map_err(|why| self.faults.remember("write", why))
+        self.faults.begin_write();
+        let written = disk::write(&self.database, &ops);
+        self.faults.end_write();
+        written.map_err(|why| self.faults.remember("write", why))
     }
 }

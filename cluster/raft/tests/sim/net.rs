@@ -148,6 +148,7 @@ fn kind(request: &PeerRequest) -> &'static str {
         Some(Message::Admin(_)) => "admin",
         Some(Message::Gossip(_)) => "gossip",
         Some(Message::Version(_)) => "version",
+        Some(Message::Fetch(_)) => "fetch",
         None => "nothing",
     }
 }

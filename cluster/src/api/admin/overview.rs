@@ -5,6 +5,7 @@ use std::collections::BTreeMap;
 use bridge_model::assignment::Assignments;
 use bridge_model::catalog::condition::Reason;
 use bridge_model::replicated::{ClusterId, Member, MemberRole, NodeId, Replicated};
+use bridge_model::text::Escaped;
 use bridge_model::topology::Failover;
 use bridge_model::types::{Name, Revision};
 use cluster_raft::node::NodeStatus;
@@ -16,7 +17,7 @@ use proto::v1::cluster::Health;
 
 use super::super::{Backend, MemberRefusal, VlanFault, health, still_waiting, wire};
 use super::{member_errors, redundancy};
-use crate::host::{Heard, SILENCE, stranded};
+use crate::host::{FaultKind, Heard, SILENCE, StorageFault, stranded};
 
 /// Who has so many entries less than the leader is behind.
 const BEHIND: u64 = 1000;
@@ -29,8 +30,9 @@ pub(super) fn cluster(backend: &dyn Backend, applied: Revision) -> v1::Cluster {
         View { backend, coverage, state: &state, status: &status, reports: &reports, applied };
     let mut members: Vec<_> = state.members.iter().map(|member| view.member(member)).collect();
     members.sort_by(|a, b| a.name.cmp(&b.name));
-    let votes = Votes::of(&members);
-    let (mut health, notes) = view.health(&members, &votes);
+    let faults = view.storage_faults();
+    let votes = Votes::of(&members, &faults);
+    let (mut health, notes) = view.with_storage(view.health(&members, &votes), &faults);
     // Clients rely on UNAVAILABLE to tell that writes fail.
     if coverage.has_failed() && health != Health::Unavailable {
         health = Health::Failed;
@@ -64,16 +66,25 @@ fn timers_in_force(state: &Replicated) -> Failover {
     term.map_or_else(|| state.topology.failover_timers(), |term| term.failover)
 }
 
-/// How many voters there are, and how many of them answer.
+/// The storage faults of the members, by name.
+type Faults = BTreeMap<String, StorageFault>;
+
+/// How many voters there are, and how many of them answer and can store.
 struct Votes {
     all: usize,
     heard: usize,
 }
 
 impl Votes {
-    fn of(members: &[v1::ClusterMember]) -> Self {
+    fn of(members: &[v1::ClusterMember], faults: &Faults) -> Self {
+        let can_store = |voter: &v1::ClusterMember| {
+            faults.get(&voter.name).is_none_or(|fault| fault.kind == FaultKind::Low)
+        };
         let voters = || members.iter().filter(|member| member.voter);
-        Self { all: voters().count(), heard: voters().filter(|voter| voter.reachable).count() }
+        Self {
+            all: voters().count(),
+            heard: voters().filter(|voter| voter.reachable && can_store(voter)).count(),
+        }
     }
 
     fn needed(&self) -> usize {
@@ -234,6 +245,7 @@ impl View<'_> {
             (Reason::RevisionRefused, true),
             (Reason::VlansDown, !self.coverage.unforwarded.is_empty()),
             (Reason::VlansDuplicated, !self.coverage.duplicated.is_empty()),
+            (Reason::LogDiverged, true),
             (Reason::VlansWaiting, !waiting.is_empty()),
             (Reason::MemberSilent, is_anyone_missing),
             (Reason::NoLeader, is_stuck),
@@ -272,6 +284,34 @@ impl View<'_> {
             (self.coverage.evidence.forwarding.get(host)?, self.state.topology.index());
         let count: usize = vids.iter().map(|(gateway, vids)| index.link_count(gateway, vids)).sum();
         count.try_into().ok()
+    }
+
+    fn storage_faults(&self) -> Faults {
+        let heard = self.reports.iter().filter(|(_, heard)| heard.age < SILENCE);
+        let others = heard.map(|(name, heard)| (name, heard.report.storage.clone()));
+        let all = others.chain([(&self.backend.options().name, self.backend.own_report().storage)]);
+        all.filter_map(|(name, fault)| Some((name.to_string(), fault?))).collect()
+    }
+
+    /// Puts storage faults before the other notes, which they may explain.
+    fn with_storage(
+        &self,
+        (health, notes): (Health, Vec<String>),
+        faults: &Faults,
+    ) -> (Health, Vec<String>) {
+        match faults.get(self.backend.options().name.as_str()) {
+            Some(StorageFault { kind: FaultKind::Diverged, message }) => {
+                (Health::Unavailable, vec![message.clone()])
+            }
+            Some(StorageFault { kind: FaultKind::Unavailable, .. }) => (health, notes),
+            _ => {
+                let told = faults
+                    .iter()
+                    .map(|(name, fault)| format!("{name}: {}", Escaped(&fault.message)));
+                let is_worse = health == Health::Ok && !faults.is_empty();
+                (if is_worse { Health::Degraded } else { health }, told.chain(notes).collect())
+            }
+        }
     }
 
     /// The members that answer, and report that all their tunnels are down.

@@ -17,11 +17,11 @@ const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from
 
 /// Shows each state of the node, for as long as it runs.
 pub(crate) async fn show(shared: Arc<Shared>, node: Node, me: Identity) {
-    let mut states = node.follow();
+    let mut states = node.follow_places();
     drop(node);
     loop {
-        let state = states.borrow_and_update().clone();
-        shared.publish(&state, me);
+        let place = states.borrow_and_update().clone();
+        shared.advance(place, me);
         if states.changed().await.is_err() {
             return;
         }
@@ -52,10 +52,7 @@ pub(crate) async fn settle(shared: Arc<Shared>, node: Node, me: Identity) {
         return;
     }
     match persist(&node, Action::Begin(me.node), author(&shared)).await {
-        Ok(proposed) => {
-            shared.with_macs(|registry| registry.begin(proposed.index));
-            shared.set_begun(me, proposed.index);
-        }
+        Ok(proposed) => shared.set_begun(me, proposed.index),
         Err(failure) => {
             tracing::error!(error = %failure, "this host cannot announce the MACs that it learns");
         }

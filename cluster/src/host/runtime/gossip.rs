@@ -20,7 +20,7 @@ const LIMIT: Duration = Duration::from_secs(3);
 /// How often a member that was removed asks whether it still is.
 const REMOVED_INTERVAL: Duration = Duration::from_secs(10);
 
-/// Keeps one task for each contact, for as long as this node runs.
+/// Keeps one task for each contact, for as long as the host is this member.
 pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Transport>) {
     let mut contacts = shared.contacts.subscribe();
     let mut tasks = JoinSet::new();

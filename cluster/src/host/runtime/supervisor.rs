@@ -6,16 +6,16 @@ use std::time::Duration;
 
 use bridge_model::replicated::{ClusterId, Member, NodeId};
 use bridge_model::text::Readable;
-use cluster_raft::node::{Node, NodeOptions};
+use cluster_raft::node::{Diskless, Node, NodeOptions};
 use cluster_raft::store::{Execution, Identity, Store, StoreError};
 use cluster_raft::transport::Transport;
 use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinSet;
 use tokio::time::Instant;
 
-use super::gossip;
 use super::listener::Listener;
 use super::switchable::Switchable;
+use super::{diskless, gossip};
 use crate::host::certificates::{renewal, rotation};
 use crate::host::directory::LayoutError;
 use crate::host::keys::Trust;
@@ -82,8 +82,15 @@ pub(crate) fn run(
     let handle = runtime.handle().clone();
     let stopped = runtime.block_on(async {
         let transport = Arc::new(Switchable::default());
-        let mut supervisor =
-            Supervisor { shared: shared.clone(), transport, listener: None, orders };
+        let mut supervisor = Supervisor {
+            shared: shared.clone(),
+            transport,
+            listener: None,
+            orders,
+            member_tasks: JoinSet::new(),
+        };
+        let watched = shared.clone();
+        tokio::spawn(async move { watched.disk.watch().await });
         let prepared = supervisor.prepare().await;
         let first = match prepared {
             Ok(first) => first,
@@ -110,6 +117,8 @@ struct Supervisor {
     transport: Arc<Switchable>,
     listener: Option<Listener>,
     orders: mpsc::Receiver<Order>,
+    /// What fail-over needs. These outlive a node whose store fails, and end when the host becomes another member.
+    member_tasks: JoinSet<()>,
 }
 
 /// A node that runs, and its tasks.
@@ -249,6 +258,7 @@ impl Supervisor {
 
     /// Puts what is staged in place of what is there. The node does not run.
     async fn switch(&mut self) -> Result<(), String> {
+        self.member_tasks.shutdown().await;
         let old = self.shared.identity().map_or(ClusterId::default(), |identity| identity.cluster);
         let now = (self.shared.options.wall)();
         self.shared.directory.switch(old, now).map_err(|error| error.to_string())?;
@@ -279,26 +289,33 @@ impl Supervisor {
             timing: self.shared.options.timing,
         });
         let node = node.await?;
+        if self.shared.identity() != Some(identity) {
+            self.member_tasks.shutdown().await;
+        }
         if self.shared.set_node(node.clone(), identity) {
             self.shared.renumber(identity.node);
+        }
+        if self.member_tasks.is_empty() {
+            self.spawn_member_tasks(identity);
         }
         let mut tasks = JoinSet::new();
         tasks.spawn(registration::show(self.shared.clone(), node.clone(), identity));
         tasks.spawn(registration::settle(self.shared.clone(), node.clone(), identity));
         tasks.spawn(renewal::run(self.shared.clone(), identity, transport.clone()));
-        tasks.spawn(rotation::run(self.shared.clone(), identity, transport.clone()));
-        if let Some(leases) = self.shared.leases.get() {
-            tasks.spawn(coordinator::run(
-                self.shared.clone(),
-                node.clone(),
-                identity,
-                leases.clone(),
-            ));
-        }
+        tasks.spawn(rotation::run(self.shared.clone(), identity, transport));
         tasks.spawn(drained::run(node.clone(), identity, self.shared.leases.get().cloned()));
-        tasks.spawn(gossip::run(self.shared.clone(), identity, transport));
         tracing::info!(cluster = %identity.cluster, member = %identity.node, "the cluster node is running");
         Ok(Running { node, since: Instant::now(), _tasks: tasks })
+    }
+
+    fn spawn_member_tasks(&mut self, identity: Identity) {
+        let (shared, tasks) = (&self.shared, &mut self.member_tasks);
+        let transport: Arc<dyn Transport> = self.transport.clone();
+        if let Some(leases) = shared.leases.get() {
+            tasks.spawn(coordinator::run(shared.clone(), identity, leases.clone()));
+        }
+        tasks.spawn(gossip::run(shared.clone(), identity, transport.clone()));
+        tasks.spawn(diskless::run(shared.clone(), Diskless { identity, transport }));
     }
 
     /// The first member of a new cluster. Keys that are there are those of another one, whose store is

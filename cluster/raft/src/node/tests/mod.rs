@@ -3,6 +3,7 @@
 mod group_commit;
 mod many;
 mod net;
+mod reverted;
 mod versions;
 
 use std::sync::atomic::Ordering;

@@ -1,0 +1,143 @@
+//! Follows the committed log in memory while a member's disk is full or hung.
+//!
+//! Such a member must still learn each new assignment, or it would lose its lease and stop arbitrating. It fetches
+//! entries that others have applied. It acknowledges nothing, so Raft's guarantees do not depend on it.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bridge_model::replicated::{Action, Answer, Author, Command, NodeId, WallTime};
+use futures_util::StreamExt as _;
+use futures_util::stream::FuturesUnordered;
+use openraft::EntryPayload;
+use prost::Message as _;
+use proto::cluster::{self, FetchRequest, FetchResponse, peer_request, peer_response};
+use proto::replicated;
+use tokio::time::Instant;
+
+use super::shared::Shared;
+use crate::adapter::state_machine::StateAt;
+use crate::store::{Identity, StoreError};
+use crate::transport::{Callee, Lane, Transport};
+use crate::types::entry::{entry_from_proto, entry_to_proto};
+use crate::types::{Payload, codec};
+
+/// How long a member holds a request for entries that it does not have yet.
+const HOLD: Duration = Duration::from_secs(1);
+/// How long an answer may take. It may carry the whole state.
+const LIMIT: Duration = Duration::from_secs(10);
+/// The pause before a member that had nothing new is asked again.
+const PAUSE: Duration = Duration::from_millis(50);
+
+/// A member's access to the log without its store. It needs no running node.
+#[derive(Debug)]
+pub struct Diskless {
+    /// This member.
+    pub identity: Identity,
+    /// How it reaches the others.
+    pub transport: Arc<dyn Transport>,
+}
+
+impl Diskless {
+    /// Waits for a committed state that is newer than `known`. `None` if there is nobody to ask.
+    pub async fn next(&self, known: &StateAt) -> Option<StateAt> {
+        // All are asked at once: any of them may be the one whose failure the next entry records.
+        let polls = self.peers(known).map(|peer| async move {
+            loop {
+                let request = peer_request::Message::Fetch(FetchRequest { after: known.index });
+                if let Some(peer_response::Message::Fetch(answer)) = self.call(&peer, request).await
+                    && let Some(next) = advance(known, answer)
+                {
+                    return next;
+                }
+                tokio::time::sleep(PAUSE).await;
+            }
+        });
+        polls.collect::<FuturesUnordered<_>>().next().await
+    }
+
+    /// Commits [`Action::Begin`] through whichever member leads, and returns its index.
+    pub async fn begin(&self, known: &StateAt, author: Author) -> Option<u64> {
+        let action = Action::Begin(self.identity.node);
+        let command = Command { at: WallTime(0), author, request: None, action };
+        for peer in self.peers(known) {
+            let request = cluster::ProposeRequest { command: Some((&command).into()) };
+            let response = self.call(&peer, peer_request::Message::Propose(request)).await;
+            if let Some(peer_response::Message::Propose(response)) = response
+                && let Some(answer) = response.answer
+                && let Ok(Ok((index, answer))) = replicated::answer("answer", &answer)
+                && !matches!(answer, Answer::Refused(_))
+            {
+                return Some(index);
+            }
+        }
+        None
+    }
+
+    /// The other gateways and witnesses.
+    fn peers(&self, known: &StateAt) -> std::vec::IntoIter<Callee> {
+        let members = known.state.members.iter();
+        let peers = members.filter(|one| one.role.may_vote() && one.id != self.identity.node);
+        let callees = peers.map(|one| Callee {
+            node: one.id,
+            address: one.address.clone(),
+            lane: Lane::Bulk,
+        });
+        callees.collect::<Vec<_>>().into_iter()
+    }
+
+    async fn call(
+        &self,
+        peer: &Callee,
+        message: peer_request::Message,
+    ) -> Option<peer_response::Message> {
+        let Identity { cluster, node: NodeId(from) } = self.identity;
+        let request = cluster::PeerRequest {
+            cluster_id: cluster.0.to_vec().into(),
+            from,
+            to: peer.node.0,
+            message: Some(message),
+        };
+        self.transport.call(peer, request, LIMIT).await.ok()?.message
+    }
+}
+
+/// `None` if the answer is malformed or has nothing new.
+fn advance(known: &StateAt, answer: FetchResponse) -> Option<StateAt> {
+    if answer.state_index > known.index {
+        let state = codec::decode_state(&cluster::State::decode(answer.state).ok()?).ok()?;
+        return Some(StateAt { index: answer.state_index, state: Arc::new(state) });
+    }
+    let mut next = known.clone();
+    for entry in answer.entries {
+        next.index = next.index.checked_add(1).filter(|due| *due == entry.index)?;
+        if let EntryPayload::Normal(Payload(command)) = entry_from_proto(entry).ok()?.payload {
+            Arc::make_mut(&mut next.state).apply(next.index, &command);
+        }
+    }
+    (next.index > known.index).then_some(next)
+}
+
+impl Shared {
+    /// Answers [`Diskless::next`].
+    pub(super) async fn fetch(&self, after: u64) -> Result<FetchResponse, StoreError> {
+        let first = after.saturating_add(1);
+        // A member that has refused a leader cannot tell whether its history is the cluster's.
+        if !self.applied_at(first, Instant::now() + HOLD).await || self.has_refused_leader() {
+            return Ok(FetchResponse::default());
+        }
+        let entries = self.store.some_entries(first, self.applied() + 1)?;
+        if entries.first().is_some_and(|entry| entry.log_id.index == first) {
+            let entries = entries.iter().map(entry_to_proto).collect();
+            return Ok(FetchResponse { entries, ..FetchResponse::default() });
+        }
+        let turn = Arc::clone(&self.encoding).lock_owned().await;
+        let place = self.places.borrow().clone();
+        let encode = move || {
+            let _turn = turn;
+            let state = codec::encode_state(&place.state).encode_to_vec().into();
+            FetchResponse { entries: Vec::new(), state, state_index: place.index }
+        };
+        self.store.aside(encode).await
+    }
+}
