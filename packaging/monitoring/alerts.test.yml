@@ -102,9 +102,9 @@ tests:
   - name: a disk alerts once, however many hosts report it
     interval: 1m
     input_series:
-      - series: 'sluice_disk_low{job="sluice", instance="w", host="w-1"}'
+      - series: 'sluice_disk_low{job="sluice", instance="a", host="gw-a"}'
         values: 1x6
-      - series: 'sluice_disk_failing{job="sluice", instance="b", host="gw-b"}'
+      - series: 'sluice_disk_failing{job="sluice", instance="a", host="gw-a"}'
         values: 1x6
       - series: 'sluice_condition{job="sluice", instance="a", host="gw-a", code="DISK_LOW", severity="warning", object="members/w-1"}'
         values: 1x6

@@ -14,6 +14,7 @@ from .. import parts
 from ..netns import LabError, stay_in_memory
 from ..report import Report
 from . import (aggregation, badinput, cluster, cluster_access, cluster_links, cluster_macs, cluster_reuse, cluster_trouble, crash,
+               disk_faults, disk_reverted,
                guide, interfaces, lengths, loops, members, overlay_bfd, overlay_foreign, overlay_matrix, overlay_moves,
                overlay_mtu, overlay_refused, overlay_transfer, overlay_trunks, overlay_underlay,
                overlay_wire, redundancy_bundled, redundancy_dpdk, redundancy_guard, redundancy_hostile, redundancy_joined,
@@ -27,7 +28,7 @@ PARTS = {module.__name__.rpartition(".")[2]: module for module in (
     overlay_transfer, overlay_matrix, members, cluster, cluster_macs, cluster_reuse, cluster_trouble, cluster_access, guide,
     cluster_links, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_bundled, redundancy_ring, redundancy_paths,
     redundancy_figures, redundancy_shared, redundancy_joined, redundancy_replaced, redundancy_guard, redundancy_dpdk, redundancy_hostile,
-    redundancy_last, redundancy_status, upgrade, interfaces)}
+    redundancy_last, redundancy_status, upgrade, interfaces, disk_faults, disk_reverted)}
 # These start first, so that no long part is left to run alone at the end.
 SLOWEST = ("redundancy_mlag", "redundancy_lease", "redundancy_ring", "redundancy_joined", "redundancy_bundled",
            "redundancy_replaced", "cluster_access", "demo")
@@ -70,7 +71,8 @@ FABRIC = {
 BENCH = ("redundancy_changes", "evpn_scale")
 PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE, *FABRIC, *BENCH)}
 # These keep half a CPU or more busy once their streams run.
-HEAVY = (*SLOWEST, "redundancy_many", "redundancy_last", "redundancy_guard", "redundancy_paths", "cluster_links", *FABRIC)
+HEAVY = (*SLOWEST, "redundancy_many", "redundancy_last", "redundancy_guard", "redundancy_paths", "cluster_links",
+         "disk_faults", *FABRIC)
 # Only when they are named.
 LONG = ("overlay_matrix", "members", "redundancy_shared", "upgrade", *BRIDGE, *OPERATE, *FABRIC, *BENCH)
 

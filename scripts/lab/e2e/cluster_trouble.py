@@ -2,14 +2,13 @@
 
 import os
 
-from ..netns import run as run_command
+from ..disk import Disk
 from ..netns import wait_until
 from .tags import frame
 from .trio import NAMES, Trio
 
 ALL = "ff:ff:ff:ff:ff:ff"
 BRIDGE = "bridges:\n  - {name: %s}\n"
-DISK_OCTETS = 64 << 20
 _PAGE = 4096
 RESERVE_OCTETS = 16 << 20  # with less than this a member accepts no change
 
@@ -17,9 +16,8 @@ RESERVE_OCTETS = 16 << 20  # with less than this a member accepts no change
 def run(report):
     report.title("Disks of a cluster")
     with Trio(report, formed=False) as trio:
-        disk = _Disk(trio, "gw-c", "state")
         trio.gateways["gw-c"].stop()
-        disk.mount()
+        disk = Disk(trio.lab, trio.gateways["gw-c"].path("state"))
         trio.gateways["gw-c"].start(ready=False)
         trio.gateways["gw-c"].wait_ready(60)
         trio.form()
@@ -28,35 +26,6 @@ def run(report):
         _bit_flip(report, trio)
     with Trio(report) as trio:
         _site_file_full(report, trio)
-
-
-class _Disk:
-    """A small disk under a folder or for the site file of one gateway."""
-
-    def __init__(self, trio, host, folder):
-        self.trio, self.host = trio, host
-        self.path = trio.gateways[host].path(folder)
-        self._filler = os.path.join(self.path, "filler")
-
-    def mount(self):
-        os.makedirs(self.path, exist_ok=True)
-        run_command("mount", "-t", "tmpfs", "-o", f"size={DISK_OCTETS},mode=0700", "tmpfs", self.path)
-        self.trio.lab.on_close(lambda: run_command("umount", "-l", self.path, check=False))
-
-    def fill(self, leave):
-        """Leaves this many octets free."""
-        stat = os.statvfs(self.path)
-        octets = stat.f_bavail * stat.f_frsize - leave
-        with open(self._filler, "ab") as file:
-            while octets > 0:
-                try:
-                    octets -= file.write(b"\0" * min(octets, 1 << 20))
-                    file.flush()
-                except OSError:
-                    return
-
-    def empty(self):
-        os.unlink(self._filler)
 
 
 def _forwards(trio):
@@ -155,8 +124,7 @@ def _site_file_full(report, trio):
     """The disk with the site file is another one than that of the state folder."""
     second = trio.gateways["gw-b"]
     second.stop()
-    disk = _Disk(trio, "gw-b", "site")
-    disk.mount()
+    disk = Disk(trio.lab, second.path("site"))
     second.site_file = os.path.join(disk.path, "site.yaml")
     second.rewrite_node_file()
     second.restart(seconds=60)

@@ -49,7 +49,8 @@ fn one(world: &Arc<World>, rng: &mut StdRng) {
                 world.end(id, Ending::Crashed, Some(span));
             }
         }
-        60..68 => full_disk(world, one, span),
+        60..64 => full_disk(world, one, span),
+        64..68 => hung_disk(world, one, span * 2),
         68..72 => failing_disk(world, one, span),
         72..78 => flip(world, rng, one, span),
         78..88 => {
@@ -119,6 +120,16 @@ fn full_disk(world: &World, id: u64, span: Duration) {
     });
 }
 
+fn hung_disk(world: &World, id: u64, span: Duration) {
+    let Some(run) = world.run(id) else { return };
+    world.trace.event(format_args!("the disk of {id} hangs for {span:?}"));
+    run.store.hang(true);
+    tokio::spawn(async move {
+        tokio::time::sleep(span).await;
+        run.store.hang(false);
+    });
+}
+
 fn failing_disk(world: &World, id: u64, span: Duration) {
     let Some(disk) = world.machines.lock().get(&id).map(|machine| machine.disk.clone()) else {
         return;
@@ -172,6 +183,7 @@ fn change_members(world: &Arc<World>, id: u64) {
 pub(crate) fn end(world: &World) {
     world.net.calm(true);
     world.net.heal();
+    world.runs().iter().for_each(|run| run.store.hang(false));
     for machine in world.machines.lock().values() {
         machine.disk.full(false);
         machine.disk.fail_syncs(false);

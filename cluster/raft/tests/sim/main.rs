@@ -23,6 +23,7 @@
 
 mod bugs;
 mod clients;
+mod disks;
 mod faults;
 mod history;
 mod invariants;

@@ -73,6 +73,16 @@ fn count_panics() {
 
 /// Runs a seed, with a bug if one is asked for.
 pub(crate) fn run(seed: u64, bug: Option<Bug>, tells: bool) -> Outcome {
+    play(seed, bug, tells, live)
+}
+
+/// Runs a scenario in the world of a seed.
+pub(crate) fn play(
+    seed: u64,
+    bug: Option<Bug>,
+    tells: bool,
+    scenario: impl AsyncFnOnce(&Arc<World>),
+) -> Outcome {
     count_panics();
     let panics = PANICS.with(Cell::get);
     let mut builder = tokio::runtime::Builder::new_current_thread();
@@ -82,7 +92,7 @@ pub(crate) fn run(seed: u64, bug: Option<Bug>, tells: bool) -> Outcome {
     let runtime = builder.build().unwrap();
     let world = runtime.block_on(async {
         let world = World::new(seed, bug, tells);
-        let done = tokio::time::timeout(Duration::from_secs(600), live(&world)).await;
+        let done = tokio::time::timeout(Duration::from_secs(600), scenario(&world)).await;
         if done.is_err() {
             world.violate(LIVENESS, "the run does not end".to_owned());
         }
@@ -138,7 +148,7 @@ async fn live(world: &Arc<World>) {
 }
 
 /// Makes the cluster: a first member, and others that join it.
-async fn found(world: &Arc<World>) -> bool {
+pub(crate) async fn found(world: &Arc<World>) -> bool {
     let first = world.new_member(MemberRole::Gateway);
     let id = first.id.0;
     world.add_machine(id, MemberRole::Gateway);
@@ -191,7 +201,7 @@ impl World {
 }
 
 /// Waits for a condition; it is a violation if it does not come about.
-async fn until(
+pub(crate) async fn until(
     world: &World,
     what: &str,
     mut met: impl FnMut(&World) -> Result<(), String>,
@@ -210,7 +220,7 @@ async fn until(
 }
 
 /// Whether everyone runs, follows the same leader, has applied the same, and the right ones vote.
-fn all_agree(world: &World, voters: u64) -> Result<(), String> {
+pub(crate) fn all_agree(world: &World, voters: u64) -> Result<(), String> {
     let machines = world.machines.lock();
     let missing = machines.iter().find(|(_, machine)| machine.run.is_none() || machine.is_lost);
     if let Some((id, _)) = missing {

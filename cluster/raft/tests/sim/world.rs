@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicI64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicI64, Ordering};
 use std::time::Duration;
 
 use bridge_model::replicated::{Author, ClusterId, Member, MemberRole, NodeId, WallTime};
@@ -53,6 +53,8 @@ pub(crate) struct Machine {
     pub(crate) role: MemberRole,
     /// How wrong its clock is, in milliseconds.
     pub(crate) skew: Arc<AtomicI64>,
+    /// Only the reserve of its drive is left.
+    pub(crate) is_low: Arc<AtomicBool>,
     pub(crate) run: Option<Run>,
     /// When it is started, if it does not run; `None`: by hand.
     pub(crate) due: Option<Instant>,
@@ -157,6 +159,7 @@ impl World {
             disk: SimDisk::new(),
             role,
             skew: Arc::default(),
+            is_low: Arc::default(),
             run: None,
             due: None,
             is_harmed: false,
@@ -188,9 +191,14 @@ impl World {
         id: u64,
         found: Option<Member>,
     ) -> Result<(), StoreError> {
-        let Some((disk, skew, harmed)) = self.machines.lock().get_mut(&id).map(|machine| {
+        let Some((disk, skew, is_low, harmed)) = self.machines.lock().get_mut(&id).map(|machine| {
             machine.due = None;
-            (machine.disk.clone(), Arc::clone(&machine.skew), machine.is_harmed)
+            (
+                machine.disk.clone(),
+                Arc::clone(&machine.skew),
+                Arc::clone(&machine.is_low),
+                machine.is_harmed,
+            )
         }) else {
             return Ok(());
         };
@@ -232,7 +240,9 @@ impl World {
                 let real = EPOCH + begin.elapsed().as_millis() as u64;
                 WallTime(real.saturating_add_signed(skew.load(Ordering::Relaxed)))
             }),
-            nearly_full: Arc::new(|| None),
+            nearly_full: Arc::new(move || {
+                is_low.load(Ordering::Relaxed).then(|| "8 MiB are free".to_owned())
+            }),
             seed,
             timing: self.plan.timing,
         };
