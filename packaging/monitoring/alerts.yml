@@ -80,6 +80,16 @@ groups:
             sluice status --host {{ $labels.host }}
             sluice history
 
+      - alert: SluiceClockSkew
+        expr: max by (job, member) (sluice_cluster_member_clock_skew_seconds) > 5
+        for: 5m
+        labels: {severity: warning}
+        annotations:
+          summary: "The clock of {{ $labels.member }} differs from the cluster time"
+          description: "Synchronise it with NTP. No restart is needed."
+          commands: |
+            sluice cluster status
+
       - alert: SluiceCertificateExpiring
         expr: sluice_certificate_expiring == 1 and sluice_certificate_expiry_timestamp_seconds > time()
         for: 1h

@@ -120,9 +120,9 @@ conditions! {
         details: "\"A reverted disk\" in docs/ops/disks.md has the steps. The condition also clears if a leader with the same log returns.";
     CertificateExpired = "CERTIFICATE_EXPIRED", Error,
         meaning: "A certificate or CA that this host uses has expired.",
-        effect: "New connections that depend on it fail, from remote clients or between members. A host that is cut off keeps forwarding with the last site it knew.",
+        effect: "New connections that depend on it fail: those of remote clients, of joining hosts, and with members before release 0.3.0.",
         remedy: "Do what the message says.",
-        details: "While the expiry cuts this host off, NO_LEADER and MEMBER_SILENT are not reported. See docs/ops/security.md.";
+        details: "If the date is not in the past, check the clock of this host. See docs/ops/security.md.";
     ForwarderConflict = "FORWARDER_CONFLICT", Error,
         meaning: "A gateway that is not in step with this cluster wants to forward the same VLANs.",
         effect: "One of the two has yielded, so no frame is doubled. Hosts that send to the one that has yielded do not reach these VLANs.",
@@ -312,6 +312,11 @@ conditions! {
         meaning: "Another member cannot run a revision that the cluster has committed.",
         effect: "That member runs only a part of the revision, or an older one.",
         remedy: "Change what the message names, or roll back: `sluice rollback REVISION`. `sluice status` on that member says more.";
+    ClockSkew = "CLOCK_SKEW", Warning,
+        meaning: "The wall clock of a member is more than five seconds from the cluster time, the median of the gateways' and witnesses' clocks.",
+        effect: "That member's events and log lines have wrong times, and it may refuse the certificates of remote clients. Forwarding and fail-over do not use the wall clock.",
+        remedy: "Synchronise that member's clock with NTP (`timedatectl`). No restart is needed.",
+        details: "If there are only two clocks to compare, each member names the other: check both. See docs/ops/clocks.md.";
     CertificateExpiring = "CERTIFICATE_EXPIRING", Warning,
         meaning: "A certificate or CA that this host uses expires soon.",
         effect: "None until the date in the message; then connections that depend on it fail.",

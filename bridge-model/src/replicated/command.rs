@@ -88,6 +88,8 @@ pub enum Action {
     Amend(Member),
     /// A member goes, for good.
     Expel(NodeId),
+    /// Sets the clock of the log back to the time of this command.
+    RewindClock,
     /// A new token.
     Mint(Token),
     /// A token goes.

@@ -2,7 +2,7 @@
 //! machine.
 //!
 //! Every member applies the same commands in the same order, so everything here is a function of the
-//! commands alone: the time is that of the command (the leader's clock, never going back), a number is
+//! commands alone: the time is that of the command (it goes back only by [`Action::RewindClock`]), a number is
 //! the index of the command. Whether a change keeps the limits of the site ([`Topology::check`]) is
 //! decided here and nowhere else, so that two changes that were asked for at the same moment on two
 //! hosts cannot both be right on their own and wrong together.
@@ -11,6 +11,7 @@
 
 mod annotated;
 mod blocks;
+mod clock;
 mod command;
 mod drain;
 mod edit;
@@ -78,8 +79,10 @@ pub struct Trial {
 pub struct Replicated {
     /// The cluster's identity; all zero before the first command.
     pub cluster: ClusterId,
-    /// The newest time of any command.
+    /// The newest time of any command since `rewound`.
     pub clock: WallTime,
+    /// The index of the last [`Action::RewindClock`]; 0 if there was none.
+    pub rewound: u64,
     /// The index of the command that changed the site last.
     pub revision: Revision,
     /// The site. It keeps the limits.
@@ -138,6 +141,7 @@ impl Replicated {
                 self.drained.remove(id);
                 self.advance_rotation();
             }
+            Action::RewindClock => self.rewind_clock(index, command.at),
             Action::Mint(token) => self.tokens.mint(token, self.clock)?,
             Action::Revoke(name) => self.tokens.revoke(name)?,
             Action::Begin(id) => self.members.begin(*id, index)?,

@@ -367,3 +367,16 @@ fn the_clock_never_goes_back() {
     cluster.refused(change(vec![remove(Kind::Bridge, "z")]));
     assert_eq!(cluster.state.clock, WallTime(2000));
 }
+
+#[test]
+fn a_request_from_the_future_is_remembered_for_a_day_after_the_clock_is_rewound() {
+    const DAY_MS: u64 = 24 * 60 * 60 * 1000;
+    let mut cluster = Cluster { now: 400 * DAY_MS, ..Cluster::default() };
+    cluster.ask(Some(("r", 1)), change(vec![put(bridge("x"))]));
+
+    cluster.now = 0;
+    cluster.apply(Action::RewindClock);
+
+    assert!(cluster.state.requests.find("r", WallTime(DAY_MS - 1)).is_some());
+    assert!(cluster.state.requests.find("r", WallTime(DAY_MS)).is_none());
+}

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bridge_model::replicated::{ClusterId, NodeId, WallTime};
+use bridge_model::replicated::{ClusterId, NodeId};
 use parking_lot::Mutex;
 use proto::failure::Failure;
 use proto::v1::ErrorReason;
@@ -64,12 +64,8 @@ impl Origin {
     /// with this key, is for the caller to check.
     ///
     /// # Errors
-    /// It is no member of that cluster, or its certificate has expired since it connected.
-    pub fn member(
-        &self,
-        cluster: ClusterId,
-        now: WallTime,
-    ) -> Result<&Certified<MemberIdentity>, Failure> {
+    /// It is no member of that cluster.
+    pub fn member(&self, cluster: ClusterId) -> Result<&Certified<MemberIdentity>, Failure> {
         let refused = |message: String| Failure::new(ErrorReason::Unauthenticated, message);
         let Self::Member(_, certified) = self else {
             return Err(refused(
@@ -81,13 +77,6 @@ impl Origin {
             return Err(refused(format!(
                 "the certificate belongs to {}, and this is cluster {cluster}",
                 certified.identity
-            )));
-        }
-        if certified.not_after < now {
-            return Err(refused(format!(
-                "the certificate of {} expired on {}",
-                certified.identity,
-                super::written(certified.not_after)
             )));
         }
         Ok(certified)

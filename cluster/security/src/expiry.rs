@@ -78,7 +78,7 @@ impl InUse {
 pub enum Renewal {
     /// It holds the CA keys.
     Itself,
-    /// From another member, which accepts the request only while the old certificate is valid.
+    /// From a gateway or witness.
     ByOthers,
 }
 
@@ -91,13 +91,6 @@ pub struct Expiry {
     pub is_expired: bool,
     /// Which certificate, when it ends, and what to do.
     pub message: String,
-}
-
-impl Expiry {
-    /// Whether other members refuse this host because of it.
-    pub fn cuts_off(&self) -> bool {
-        self.is_expired && matches!(self.usage, Usage::Member | Usage::PeerCa)
-    }
 }
 
 /// The warnings for the certificates of the member `host`.
@@ -132,18 +125,11 @@ fn warning(held: &InUse, host: &Name, renewal: Renewal, now: WallTime) -> Expiry
         format!("expires on {date}, in {} d", (held.not_after.0 - now.0) / DAY_MS)
     };
     let remedy = match (held.usage, renewal) {
-        (Usage::Member, Renewal::ByOthers) if is_expired => format!(
-            "the other members refuse this host. On a gateway run `sluice cluster remove {host}` and \
-             `sluice cluster token --join host`, then here `sluice cluster join TOKEN`"
-        ),
         (Usage::Member, Renewal::ByOthers) => {
             "no gateway or witness has renewed it; check that this host reaches one".to_owned()
         }
         (Usage::Member | Usage::Server, _) => {
             "this host has not renewed it; its log says why, for example a full disk".to_owned()
-        }
-        (Usage::PeerCa, _) if is_expired => {
-            "members cannot connect; see \"An expired CA\" in docs/ops/security.md".to_owned()
         }
         (Usage::PeerCa | Usage::ClientCa, _) => {
             "replace the CAs; see \"Rotate the CAs\" in docs/ops/security.md".to_owned()
@@ -192,7 +178,6 @@ mod tests {
         let found = at(&[lasting(Usage::Member, 9), lasting(Usage::PeerCa, 9)], 10 * DAY_MS);
 
         assert_eq!(found.iter().map(|expiry| expiry.usage).collect::<Vec<_>>(), [Usage::PeerCa]);
-        assert!(found[0].cuts_off());
     }
 
     #[test]
@@ -202,6 +187,5 @@ mod tests {
         assert!(
             found[0].message.starts_with(r#"your certificate "CN=a\nb" expired on 1970-01-02"#)
         );
-        assert!(!found[0].cuts_off());
     }
 }

@@ -38,6 +38,9 @@ pub const LIFETIME: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 /// How far a certificate reaches back, for hosts whose clocks are behind.
 const BACKDATE: Duration = Duration::from_secs(60 * 60);
 
+/// 2026-01-01, before this code was written. A clock that shows less is known to be wrong.
+const EARLIEST: WallTime = WallTime(1_767_225_600_000);
+
 /// The longest signing request that is read, in octets.
 const REQUEST_LIMIT: usize = 8 * 1024;
 
@@ -233,7 +236,9 @@ impl Ca {
         params.is_ca = IsCa::Ca(BasicConstraints::Constrained(0));
         params.key_usages = vec![KeyUsagePurpose::KeyCertSign, KeyUsagePurpose::CrlSign];
         params.serial_number = Some(serial());
-        (params.not_before, params.not_after) = period(now, CA_LIFETIME)?;
+        // Nothing renews a CA, so it has to be valid even if `now` turns out to be wrong.
+        params.not_before = OffsetDateTime::UNIX_EPOCH;
+        (_, params.not_after) = period(now.max(EARLIEST), CA_LIFETIME)?;
         let certificate = params.self_signed(&key.pair()?)?.der().clone();
         Ok(Self { root, certificate, key })
     }
@@ -376,13 +381,15 @@ impl Ca {
     }
 }
 
-/// Whether a certificate should be renewed: two thirds of its time are over.
+/// Whether a certificate should be renewed: two thirds of its time are over, or a clock that was ahead has dated
+/// it in the future.
 ///
 /// # Errors
 /// It is no certificate.
 pub fn renewal_due(certificate: &[u8], now: WallTime) -> Result<bool, BadIdentity> {
     let (begin, end) = identity::validity(certificate)?;
-    Ok(now.0 >= begin.0 + (end.0.saturating_sub(begin.0)) / 3 * 2)
+    Ok((EARLIEST..begin).contains(&now)
+        || now.0 >= begin.0 + (end.0.saturating_sub(begin.0)) / 3 * 2)
 }
 
 /// Whether a certificate names this CA as the one that issued it. That it is so is for TLS to

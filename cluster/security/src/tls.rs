@@ -3,9 +3,13 @@
 //!
 //! A client certificate is optional at this level. Whoever shows one must show a good one; whoever shows
 //! none reaches the services, which say what they need.
+//!
+//! Members ignore the dates in each other's certificates, so that no wall clock can split a cluster (ADR 61).
+//! The member list decides whether a key is still accepted.
 
 use std::fmt;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bridge_model::replicated::{ClusterId, WallTime};
 use rustls::client::danger::{HandshakeSignatureValid, ServerCertVerified, ServerCertVerifier};
@@ -21,13 +25,16 @@ use rustls::{
 };
 use rustls_pki_types::{CertificateDer, ServerName, UnixTime};
 
-use super::identity::{BadIdentity, MEMBER_DNS_NAME, MemberIdentity};
+use super::identity::{self, BadIdentity, MEMBER_DNS_NAME, MemberIdentity};
 use super::pki;
 use super::reload::{Material, roots};
 
 /// The protocol that gRPC needs, and the one for REST besides.
 const HTTP2: &[u8] = b"h2";
 const HTTP1: &[u8] = b"http/1.1";
+
+/// How [`explained`] ends if a certificate was refused for its dates.
+pub const COMPARE_CLOCKS: &str = "compare the clocks of both hosts";
 
 pub(super) fn provider() -> Arc<CryptoProvider> {
     Arc::new(ring::default_provider())
@@ -63,7 +70,7 @@ pub enum WrongServer {
 /// # Errors
 /// TLS 1.3 is not available.
 pub fn peer_server(material: &Arc<Material>) -> Result<Arc<ServerConfig>, Error> {
-    server(material, &[HTTP2])
+    server(material, Dates::Ignored, &[HTTP2])
 }
 
 /// For the listener of the API.
@@ -71,11 +78,15 @@ pub fn peer_server(material: &Arc<Material>) -> Result<Arc<ServerConfig>, Error>
 /// # Errors
 /// TLS 1.3 is not available.
 pub fn api_server(material: &Arc<Material>) -> Result<Arc<ServerConfig>, Error> {
-    server(material, &[HTTP2, HTTP1])
+    server(material, Dates::Checked, &[HTTP2, HTTP1])
 }
 
-fn server(material: &Arc<Material>, protocols: &[&[u8]]) -> Result<Arc<ServerConfig>, Error> {
-    let files = Arc::new(FromFiles(Arc::clone(material)));
+fn server(
+    material: &Arc<Material>,
+    dates: Dates,
+    protocols: &[&[u8]],
+) -> Result<Arc<ServerConfig>, Error> {
+    let files = Arc::new(FromFiles(Arc::clone(material), dates));
     let mut config = ServerConfig::builder_with_provider(provider())
         .with_protocol_versions(&[&TLS13])?
         .with_client_cert_verifier(Arc::<FromFiles>::clone(&files))
@@ -101,7 +112,7 @@ pub fn peer_client(
         .with_protocol_versions(&[&TLS13])?
         .dangerous()
         .with_custom_certificate_verifier(Arc::new(verifier))
-        .with_client_cert_resolver(Arc::new(FromFiles(Arc::clone(material))));
+        .with_client_cert_resolver(Arc::new(FromFiles(Arc::clone(material), Dates::Ignored)));
     Ok(finished(config))
 }
 
@@ -173,13 +184,13 @@ fn explained_certificate(error: &CertificateError) -> String {
         }
         CertificateError::ExpiredContext { not_after, .. } => {
             let end = WallTime(not_after.as_secs().saturating_mul(1000));
-            format!("its certificate expired on {}", super::written(end))
+            format!("its certificate expired on {}: if that is not in the past, {COMPARE_CLOCKS}", super::written(end))
         }
         CertificateError::NotValidYetContext { not_before, .. } => {
             let begin =
                 WallTime(not_before.as_secs().saturating_mul(1000));
             format!(
-                "its certificate is not valid before {}: compare the clocks of both hosts",
+                "its certificate is not valid before {}: {COMPARE_CLOCKS}",
                 super::written(begin)
             )
         }
@@ -192,8 +203,26 @@ fn explained_certificate(error: &CertificateError) -> String {
     }
 }
 
+/// Whether the other side's certificate has to be valid at the current time.
+#[derive(Clone, Copy)]
+enum Dates {
+    Checked,
+    Ignored,
+}
+
+impl Dates {
+    /// The time at which to verify `certificate`. The verifier refuses one that cannot be parsed.
+    fn time_for(self, certificate: &[u8], now: UnixTime) -> UnixTime {
+        match self {
+            Self::Checked => now,
+            Self::Ignored => identity::validity(certificate)
+                .map_or(now, |(_, end)| UnixTime::since_unix_epoch(Duration::from_millis(end.0))),
+        }
+    }
+}
+
 /// Keys and CAs as they are in the files.
-struct FromFiles(Arc<Material>);
+struct FromFiles(Arc<Material>, Dates);
 
 impl fmt::Debug for FromFiles {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
@@ -233,6 +262,7 @@ impl ClientCertVerifier for FromFiles {
         intermediates: &[CertificateDer<'_>],
         now: UnixTime,
     ) -> Result<ClientCertVerified, Error> {
+        let now = self.1.time_for(end_entity, now);
         self.0.current().clients.verify_client_cert(end_entity, intermediates, now)
     }
 
@@ -275,6 +305,7 @@ impl ServerCertVerifier for MemberVerifier {
         ocsp: &[u8],
         now: UnixTime,
     ) -> Result<ServerCertVerified, Error> {
+        let now = Dates::Ignored.time_for(end_entity, now);
         let servers = &self.material.current().servers;
         let verified =
             servers.verify_server_cert(end_entity, intermediates, server_name, ocsp, now)?;

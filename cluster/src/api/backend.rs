@@ -15,7 +15,7 @@ use proto::v1::rotate_ca_request::Step;
 use tokio::sync::watch;
 use tonic::Status;
 
-use crate::host::{Answerer, Call, Cluster, Heard, Options, Report};
+use crate::host::{Answerer, Call, ClockSkew, Cluster, Heard, Options, Report};
 
 /// A member of a cluster, as the services see it: [`Cluster`], and a stand-in for tests. The methods
 /// are those of [`Cluster`].
@@ -42,6 +42,8 @@ pub trait Backend: std::fmt::Debug + Send + Sync + 'static {
     fn trouble(&self) -> Option<String>;
     /// The certificates of this host that have expired or soon will.
     fn expiring(&self) -> Vec<Expiry>;
+    /// The skew of the members' clocks, as far as it is known.
+    fn clock_skews(&self) -> Vec<ClockSkew>;
     /// What other hosts said, by name.
     fn reports(&self) -> BTreeMap<Name, Heard>;
     /// What this host says of itself.
@@ -118,6 +120,9 @@ impl Backend for Cluster {
     }
     fn expiring(&self) -> Vec<Expiry> {
         Cluster::expiring(self)
+    }
+    fn clock_skews(&self) -> Vec<ClockSkew> {
+        Cluster::clock_skews(self)
     }
     fn reports(&self) -> BTreeMap<Name, Heard> {
         Cluster::reports(self)

@@ -169,6 +169,9 @@ impl Backend for FakeMember {
     fn expiring(&self) -> Vec<cluster_security::expiry::Expiry> {
         Vec::new()
     }
+    fn clock_skews(&self) -> Vec<crate::host::ClockSkew> {
+        Vec::new()
+    }
     fn credentials(&self) -> v1::GetCredentialsResponse {
         v1::GetCredentialsResponse::default()
     }

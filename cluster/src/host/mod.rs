@@ -8,12 +8,14 @@
 //!   membership    founding, joining, admitting and removing members
 //!   state         what these share: the replicated state, MACs, reports, keys, the directory
 //!   gossip        whom to call outside the log, and when
+//!   time, clocks  the cluster time, from the members' wall clocks
 //! ```
 //!
 //! Each part uses only those below it. All of it runs on threads of its own, so that a busy API cannot
 //! cause elections.
 
 mod certificates;
+mod clocks;
 mod coordinator;
 mod coverage;
 mod directory;
@@ -31,6 +33,7 @@ mod storage_fault;
 #[cfg(test)]
 mod tests;
 mod underlay;
+mod time;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -51,6 +54,7 @@ use tokio::runtime::Handle;
 use tokio::sync::{mpsc, oneshot, watch};
 use tokio::time::Instant;
 
+pub use self::clocks::{ClockSkew, start_time};
 pub use self::directory::has_store;
 pub use self::keys::HeartbeatKey;
 use self::membership::{admin, join};
@@ -79,7 +83,7 @@ pub struct Options {
     pub advertise: Option<String>,
     /// The site that it begins with if it founds a cluster.
     pub first_site: Arc<Topology>,
-    /// The wall clock.
+    /// The wall clock. In [`Cluster::options`] it is the cluster time, which other members can correct.
     pub wall: Wall,
     /// A random number.
     pub seed: u64,
@@ -260,6 +264,11 @@ impl Cluster {
     /// What one other member said, to this one or to a gateway or witness.
     pub fn report_of(&self, member: &Member) -> Option<Heard> {
         self.shared.report_of(member)
+    }
+
+    /// The skew of this member's clock, and of those that it has read lately.
+    pub fn clock_skews(&self) -> Vec<ClockSkew> {
+        self.shared.time.skews(&self.options().name, &self.state().members)
     }
 
     /// The hosts that share no bridge with this one, and expect no BFD from it.

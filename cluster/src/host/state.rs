@@ -31,6 +31,7 @@ use super::disk::{self, Disk};
 use super::gossip::Gossip;
 use super::keys::Trust;
 use super::{FaultKind, Heard, Options, Report};
+use super::time::Time;
 use crate::leases::Leases;
 use crate::transport::relay::Answerer;
 
@@ -53,7 +54,7 @@ pub(crate) struct Shared {
     newest: Mutex<StateAt>,
     /// Held while `newest` is replaced and published.
     advancing: Mutex<()>,
-    started: Instant,
+    pub(crate) time: Arc<Time>,
     current: Mutex<Current>,
     state: watch::Sender<Arc<Replicated>>,
     /// Keys and certificates, as soon as there are any.
@@ -107,14 +108,16 @@ struct Current {
 const DISBELIEF: Duration = Duration::from_secs(3);
 
 impl Shared {
-    pub(crate) fn new(options: Options) -> Self {
+    pub(crate) fn new(mut options: Options) -> Self {
+        let time = Arc::new(Time::new(options.wall));
+        options.wall = Arc::clone(&time).cluster_time();
         let directory = Directory::new(&options.directory);
         Self {
             disk: Disk::new(directory.path()),
             newest: Mutex::default(),
             advancing: Mutex::default(),
             directory,
-            started: Instant::now(),
+            time,
             current: Mutex::default(),
             state: watch::Sender::new(Arc::default()),
             trust: Mutex::default(),
@@ -139,7 +142,7 @@ impl Shared {
 
     /// The time that the stations' registry knows.
     pub(crate) fn now(&self) -> Duration {
-        self.started.elapsed()
+        self.time.uptime()
     }
 
     /// The address that others are told.
@@ -473,7 +476,7 @@ fn replaces(state: &Replicated, shown: &Replicated, me: Identity) -> bool {
     if state.cluster != me.cluster || state.cluster == ClusterId::default() || !knows_me {
         return false;
     }
-    let age = |state: &Replicated| (state.clock, state.revision);
+    let age = |state: &Replicated| (state.rewound, state.clock, state.revision);
     shown.cluster != state.cluster || age(state) >= age(shown)
 }
 

@@ -14,7 +14,7 @@ use failover::Vids;
 use failover::coverage::Coverage;
 
 use super::{Description, Scrape, Series};
-use crate::host::{Cluster, FaultKind, SILENCE};
+use crate::host::{Cluster, FaultKind, SILENCE, start_time};
 
 type Family = super::Family<Sample>;
 
@@ -30,7 +30,7 @@ impl MemberMetrics {
     /// The metrics of a member that has just started.
     pub fn new(cluster: Cluster) -> Self {
         let started = Duration::from_millis((cluster.options().wall)().0);
-        Self { cluster, started }
+        Self { started: started.saturating_sub(cluster.now()), cluster }
     }
 
     /// A scrape with the families that every member has.
@@ -47,7 +47,7 @@ impl MemberMetrics {
         Sample {
             version: cluster.options().version.clone(),
             role: own.map_or(cluster.options().role, |member| member.role),
-            started: self.started,
+            started: start_time(self.started, (cluster.options().wall)(), cluster.now()),
             revision: state.revision.0,
             is_store_usable: cluster.trouble().is_none()
                 && status.stopped.is_none()
@@ -111,6 +111,7 @@ struct MemberSample {
     is_voter: bool,
     is_reachable: bool,
     is_drained: bool,
+    clock_skew: Option<Duration>,
     forwarded_vlans: Option<u32>,
 }
 
@@ -126,6 +127,8 @@ struct Certificate {
 /// square of its hosts.
 fn members(cluster: &Cluster, state: &Replicated, status: &NodeStatus) -> Vec<MemberSample> {
     let reports = cluster.reports();
+    let skews = cluster.clock_skews();
+    let skews: BTreeMap<_, _> = skews.iter().map(|skew| (&skew.member, skew.amount())).collect();
     let votes = status.voters.contains(&status.node);
     let sample = |member: &Member| {
         let (is_self, is_voter) = (member.id == status.node, status.voters.contains(&member.id));
@@ -142,6 +145,7 @@ fn members(cluster: &Cluster, state: &Replicated, status: &NodeStatus) -> Vec<Me
             is_voter,
             is_reachable,
             is_drained: state.drained.contains_key(&member.id),
+            clock_skew: skews.get(&member.name).copied(),
             forwarded_vlans,
         })
     };
@@ -261,6 +265,16 @@ const FAMILIES: &[Family] = &[
                 .members
                 .iter()
                 .try_for_each(|one| out.flag(&[one.name.as_str()], one.is_reachable))
+        },
+    ),
+    Family::gauge(
+        "sluice_cluster_member_clock_skew_seconds",
+        &["member"],
+        "How far the member's wall clock is from the cluster time, in either direction. Absent for a member that is not reachable or runs a release before 0.3.0.",
+        |sample, out| {
+            sample.members.iter().try_for_each(|one| {
+                one.clock_skew.map_or(Ok(()), |skew| out.seconds(&[one.name.as_str()], skew))
+            })
         },
     ),
     Family::gauge(

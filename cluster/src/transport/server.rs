@@ -5,7 +5,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bridge_model::replicated::{ClusterId, NodeId};
-use cluster_raft::node::Wall;
 use cluster_raft::transport::{Handler, MESSAGE_OCTETS};
 use cluster_security::accept::{Kind, Origin, Refusals, check_sender, incoming};
 use cluster_security::identity::{Certified, MemberIdentity};
@@ -49,22 +48,15 @@ pub(crate) trait PeerHandler: Handler {
 
 /// Refuses whoever shows no certificate of a member before anything of a message is read: messages of
 /// members may be large.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub(crate) struct Gate {
     cluster: ClusterId,
-    wall: Wall,
 }
 
 impl Gate {
     /// For the members of `cluster`.
-    pub(crate) fn new(cluster: ClusterId, wall: &Wall) -> Self {
-        Self { cluster, wall: Arc::clone(wall) }
-    }
-}
-
-impl fmt::Debug for Gate {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_struct("Gate").field("cluster", &self.cluster).finish_non_exhaustive()
+    pub(crate) fn new(cluster: ClusterId) -> Self {
+        Self { cluster }
     }
 }
 
@@ -73,7 +65,7 @@ impl Interceptor for Gate {
         let origin = request.extensions().get::<Origin>();
         let origin =
             origin.ok_or_else(|| Status::unauthenticated("the caller is not authenticated"))?;
-        origin.member(self.cluster, (self.wall)())?;
+        origin.member(self.cluster)?;
         Ok(request)
     }
 }
@@ -82,7 +74,6 @@ impl Interceptor for Gate {
 pub(crate) struct PeerService {
     cluster: ClusterId,
     node: NodeId,
-    wall: Wall,
     knows: Acquaintance,
     handler: Arc<dyn PeerHandler>,
 }
@@ -97,12 +88,11 @@ impl PeerService {
     /// Of this member; what members that it knows ask, `handler` answers.
     pub(crate) fn server(
         (cluster, node): (ClusterId, NodeId),
-        wall: Wall,
         knows: Acquaintance,
         handler: Arc<dyn PeerHandler>,
     ) -> InterceptedService<PeerServer<Self>, Gate> {
-        let gate = Gate::new(cluster, &wall);
-        let server = PeerServer::new(Self { cluster, node, wall, knows, handler })
+        let gate = Gate::new(cluster);
+        let server = PeerServer::new(Self { cluster, node, knows, handler })
             .max_decoding_message_size(MESSAGE_OCTETS)
             .max_encoding_message_size(MESSAGE_OCTETS);
         InterceptedService::new(server, gate)
@@ -115,7 +105,7 @@ impl Peer for PeerService {
         let origin = request.extensions().get::<Origin>();
         let origin =
             origin.ok_or_else(|| Status::unauthenticated("the caller is not authenticated"))?;
-        let certified = origin.member(self.cluster, (self.wall)())?.clone();
+        let certified = origin.member(self.cluster)?.clone();
         let request = request.into_inner();
         check_sender(&certified, &request.cluster_id, request.from, request.to, self.node)?;
         if !(self.knows)(certified.identity.node, certified.key) {

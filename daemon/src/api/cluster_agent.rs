@@ -446,8 +446,7 @@ impl Agent {
         let found = self.weakness.look(&state, &members, &missing);
         self.unleased =
             self.is_unleased(&state).then(|| self.unleased.unwrap_or(self.shared.now()));
-        let now = self.shared.wall();
-        let left = |deadline: u64| Duration::from_millis(deadline.saturating_sub(now.0));
+        let now = (self.cluster.options().wall)();
         let view = ClusterView {
             leaderless: status.leaderless,
             trouble: self.cluster.trouble(),
@@ -466,7 +465,7 @@ impl Agent {
             weak: found.weak,
             waiting: still_waiting(found.waiting, &coverage),
             lost_guards: if may_miss_guards { found.lost_arbiters } else { Vec::new() },
-            trial: state.trial.map(|trial| (trial.revision, left(trial.deadline.0))),
+            trial: state.trial.map(|trial| trial.revision).zip(status.trial_left),
         };
         self.shared.observed.lock().cluster = view;
     }

@@ -35,14 +35,15 @@ impl Clock {
         WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
     }
 
-    /// The wall clock at the start.
+    /// When the daemon started, by the wall clock as it is set now.
     pub fn started(&self) -> SystemTime {
-        self.wall
+        let recorded = self.wall.duration_since(UNIX_EPOCH).unwrap_or_default();
+        UNIX_EPOCH + cluster::host::start_time(recorded, self.wall(), self.now())
     }
 
-    /// What the wall clock showed at `moment`, if nobody has set it since the start.
+    /// The date of `moment`, by the wall clock as it is set now.
     pub fn wall_at(&self, moment: Duration) -> SystemTime {
-        self.wall + moment
+        self.started() + moment
     }
 }
 

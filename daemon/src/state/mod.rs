@@ -115,6 +115,8 @@ pub struct Observed {
     pub convergence: Convergence,
     /// Certificates of this host that have expired or soon will.
     pub expiring: Vec<Expiry>,
+    /// Members whose wall clock is wrong.
+    pub clock_skews: Vec<cluster::host::ClockSkew>,
     /// Why the API is not served to remote clients although the node file asks for it, if so.
     pub unserved: Option<String>,
     /// The same for the metrics.

@@ -1,9 +1,9 @@
-//! Keeps track of certificates that end soon, for the conditions.
+//! Keeps track of certificates that end soon, and of the clocks that judge them, for the conditions.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use cluster::host::Cluster;
+use cluster::host::{ClockSkew, Cluster};
 
 use crate::state::Shared;
 
@@ -14,6 +14,8 @@ pub async fn watch(cluster: Cluster, shared: Arc<Shared>) {
     loop {
         let expiring = cluster.expiring();
         shared.observed.lock().expiring = expiring;
+        let skews = cluster.clock_skews().into_iter().filter(ClockSkew::is_excessive).collect();
+        shared.observed.lock().clock_skews = skews;
         tokio::time::sleep(INTERVAL).await;
     }
 }

@@ -4,7 +4,6 @@ use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bridge_model::types::Name;
-use cluster::security::expiry::Expiry;
 use failover::paths::Path;
 
 use super::{HOST, storage};
@@ -25,9 +24,8 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     let view = &observed.cluster;
     let election = |age: &Duration| *age >= ELECTION;
     // Whoever cannot take part in the cluster knows nothing of a leader.
-    let is_refused = observed.expiring.iter().any(Expiry::cuts_off);
     let leaderless =
-        view.leaderless.filter(election).filter(|_| !storage::hides_leader(view) && !is_refused);
+        view.leaderless.filter(election).filter(|_| !storage::hides_leader(view));
     if leaderless.is_some() {
         let condition = Condition::new(Reason::NoLeader, HOST, "the cluster has no leader");
         list.push(Condition { age: leaderless, ..condition });
@@ -70,6 +68,9 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
             format!("drained by {by} {} ago", ago(*age)),
         );
     }
+    for skew in &observed.clock_skews {
+        add(Reason::ClockSkew, &format!("members/{}", skew.member), skew.to_string());
+    }
     for expiry in &observed.expiring {
         let reason = if expiry.is_expired {
             Reason::CertificateExpired
@@ -78,7 +79,7 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         };
         add(reason, &format!("certificates/{}", expiry.usage.word()), expiry.message.clone());
     }
-    for member in view.silent.iter().filter(|_| !is_refused) {
+    for member in &view.silent {
         let tunnel = if dead.contains(member) { ", and the tunnel to it is down" } else { "" };
         add(
             Reason::MemberSilent,
@@ -144,7 +145,7 @@ fn ago(age: Duration) -> String {
 
 #[cfg(test)]
 mod tests {
-    use ::cluster::security::expiry::Usage;
+    use ::cluster::security::expiry::{Expiry, Usage};
     use bridge_model::replicated::{RotationPhase, RotationProgress, Waiting};
     use bridge_model::topology::VlanSet;
     use bridge_model::types::Revision;
@@ -236,22 +237,6 @@ mod tests {
         observed.cluster.lost_guards = ["gw-b", "w-1"].map(|name| name.parse().unwrap()).into();
         assert_eq!(reasons(&observed), [("LEASE_LOST", "host".to_owned())]);
         assert!(lease_lost(&observed.cluster).contains("(gw-b, w-1)"));
-    }
-
-    #[test]
-    fn a_member_with_an_expired_certificate_does_not_blame_the_network() {
-        let expired = Expiry { usage: Usage::Member, is_expired: true, message: String::new() };
-        let cluster = ClusterView {
-            leaderless: Some(Duration::from_secs(60)),
-            silent: vec!["gw-b".parse().unwrap()],
-            ..ClusterView::default()
-        };
-
-        let expected = [("CERTIFICATE_EXPIRED", "certificates/member".to_owned())];
-        assert_eq!(
-            reasons(&Observed { cluster, expiring: vec![expired], ..Observed::default() }),
-            expected
-        );
     }
 
     #[test]

@@ -58,6 +58,7 @@ impl From<&Action> for Wire {
             }),
             Action::Amend(member) => Self::Amend(cluster::Amend { member: Some(member.into()) }),
             Action::Expel(id) => Self::Expel(cluster::Expel { id: id.0 }),
+            Action::RewindClock => Self::RewindClock(cluster::Blank {}),
             Action::Mint(token) => Self::Mint(cluster::Mint { token: Some(token.into()) }),
             Action::Revoke(name) => Self::Revoke(cluster::Revoke { name: name.clone() }),
             Action::Begin(id) => Self::Begin(cluster::Begin { id: id.0 }),
@@ -133,6 +134,7 @@ fn action(path: &str, version: u32, wire: &Wire) -> Read<Action> {
         },
         Wire::Amend(wire) => Action::Amend(the_member("amend.member", wire.member.as_ref())?),
         Wire::Expel(wire) => Action::Expel(NodeId(wire.id)),
+        Wire::RewindClock(_) => Action::RewindClock,
         Wire::Mint(wire) => {
             let path = at("mint.token");
             Action::Mint(token(&path, required(&path, wire.token.as_ref())?)?)

@@ -58,6 +58,7 @@ impl From<&Replicated> for cluster::State {
             cluster_id: state.cluster.0.to_vec().into(),
             revision: state.revision.0,
             clock_ms: ms(state.clock),
+            rewound_index: state.rewound,
             site: Some(cluster::Site { objects: objects.iter().map(Into::into).collect() }),
             stamps: objects.iter().map(|object| stamp(object.reference())).collect(),
             history: state.history.records().map(|record| (&**record).into()).collect(),
@@ -144,6 +145,7 @@ pub fn state(path: &str, message: &cluster::State) -> Read<Replicated> {
     Ok(Replicated {
         cluster: ClusterId(octets(&at("cluster_id"), &message.cluster_id)?),
         clock: WallTime(message.clock_ms),
+        rewound: message.rewound_index,
         revision: Revision(message.revision),
         stamps: stamps(&at("stamps"), &topology, &message.stamps)?,
         topology: Arc::new(topology),

@@ -215,3 +215,16 @@ fn the_oldest_changes_are_forgotten() {
     let again = cluster.ask(Some(("first", 1)), change(flip(0)));
     assert_eq!(again, Answer::Unchanged(Revision(1)));
 }
+
+#[test]
+fn a_trial_keeps_its_remaining_time_when_the_clock_is_rewound() {
+    let (mut cluster, revision, _) = trying();
+    let history = cluster.state.history.clone();
+
+    cluster.now = 1000;
+    assert_eq!(cluster.apply(Action::RewindClock), Answer::Done);
+
+    assert_eq!(cluster.state.clock, WallTime(1000));
+    assert_eq!(cluster.state.trial, Some(Trial { revision, deadline: WallTime(61_000) }));
+    assert_eq!(cluster.state.history, history);
+}

@@ -65,8 +65,8 @@ fn may_propose(from: NodeId, role: Option<MemberRole>, action: &Action) -> bool 
             RotationStep::Done { member, .. } => member == from,
             _ => role.is_some_and(MemberRole::may_vote),
         },
-        // The first command of a cluster comes from nowhere else.
-        Action::Found { .. } => false,
+        // Only the leader itself writes these.
+        Action::Found { .. } | Action::RewindClock => false,
         Action::Admit { .. }
         | Action::Expel(_)
         | Action::Mint(_)

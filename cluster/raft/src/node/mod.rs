@@ -10,6 +10,7 @@
 mod authorisation;
 mod diskless;
 mod divergence;
+mod clock;
 mod election;
 mod entry_size;
 mod handler;
@@ -140,6 +141,8 @@ pub struct NodeStatus {
     pub last_heard: BTreeMap<NodeId, Duration>,
     /// For how long it has known of no leader.
     pub leaderless: Option<Duration>,
+    /// The time left to confirm the change on trial.
+    pub trial_left: Option<Duration>,
     /// Why it has stopped, if it has.
     pub stopped: Option<String>,
 }

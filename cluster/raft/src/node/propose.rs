@@ -73,6 +73,7 @@ impl Shared {
 
     /// Takes a command as the leader. Its time is that of this member, whatever it says.
     pub(super) async fn write(&self, command: Command, deadline: Instant) -> Attempt {
+        self.rewind_clock_for(&command.action, deadline).await;
         self.write_not_before(Command { at: WallTime(0), ..command }, deadline).await
     }
 

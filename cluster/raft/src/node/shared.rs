@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bridge_model::replicated::{Action, LogVersion, NodeId, Replicated, TokenDigest};
+use bridge_model::types::Revision;
 use openraft::{EntryPayload, Raft, RaftMetrics, ServerState};
 use parking_lot::Mutex;
 use proto::cluster::{peer_request, peer_response};
@@ -72,6 +73,10 @@ pub(super) struct Shared {
     pub(super) leading_since: Mutex<Option<Instant>>,
     /// The last moment at which a leader was known.
     pub(super) led_until: Mutex<Instant>,
+    /// The revision on trial, and when its time is over.
+    pub(super) trial_end: Mutex<Option<(Revision, Instant)>>,
+    /// Held while the clock of the log is set back; the earliest time for the next attempt.
+    pub(super) next_rewind: tokio::sync::Mutex<Instant>,
     /// How much of the newest snapshot has come in.
     pub(super) incoming: Mutex<Incoming>,
     /// Leaders whose log contradicts this one.

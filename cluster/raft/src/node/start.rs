@@ -113,6 +113,8 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         tasks: Mutex::new(JoinSet::new()),
         leading_since: Mutex::new(None),
         led_until: Mutex::new(started),
+        trial_end: Mutex::default(),
+        next_rewind: tokio::sync::Mutex::new(started),
         incoming: Mutex::default(),
         refusals: Mutex::default(),
     });

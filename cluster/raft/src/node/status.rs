@@ -1,6 +1,7 @@
 //! How a node is.
 
 use bridge_model::replicated::NodeId;
+use tokio::time::Instant;
 
 use super::NodeStatus;
 use super::shared::Shared;
@@ -30,6 +31,7 @@ impl Shared {
             matched: matched.unwrap_or_default(),
             last_heard: self.contact.ages(),
             leaderless: leader.is_none().then(|| self.led_until.lock().elapsed()),
+            trial_left: self.trial_end.lock().map(|(_, end)| end - Instant::now()),
             stopped,
         }
     }

@@ -126,11 +126,10 @@ impl Handler for Front {
         let now = self.begin.elapsed();
         let receipt = self.macs.lock().receive(now, NodeId(request.from), gossip);
         let answer = GossipResponse {
-            report: None,
-            roster: None,
             incarnation: receipt.incarnation,
             upto: receipt.upto,
             resync: receipt.resync,
+            ..GossipResponse::default()
         };
         PeerResponse { message: Some(peer_response::Message::Gossip(answer)) }
     }

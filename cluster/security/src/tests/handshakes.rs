@@ -11,7 +11,7 @@ async fn members_know_each_other_by_their_certificates() {
     let (accepted, connected) = server.meet(client, member_name()).await;
 
     let accepted = accepted.unwrap();
-    let member = accepted.origin().member(CLUSTER, now()).unwrap();
+    let member = accepted.origin().member(CLUSTER).unwrap();
     assert_eq!(member.identity, site.identity(2));
     connected.unwrap();
     let check = |cluster: &[u8], from, to| {
@@ -48,7 +48,7 @@ async fn a_stranger_without_certificate_gets_through_the_handshake_and_is_no_mem
     let accepted = accepted.unwrap();
     connected.unwrap();
     assert!(matches!(accepted.origin(), Origin::Stranger(_)));
-    let refused = accepted.origin().member(CLUSTER, now()).unwrap_err();
+    let refused = accepted.origin().member(CLUSTER).unwrap_err();
     assert_eq!(refused.code, tonic::Code::Unauthenticated);
     assert!(refused.message.contains("no member certificate was presented"), "{refused}");
 }
@@ -105,23 +105,40 @@ async fn a_certificate_for_another_cluster_of_the_right_ca_is_refused_by_name() 
     let accepted = server.meet(client, member_name()).await.0.unwrap();
 
     let other = ClusterId([2; 16]);
-    let refused = accepted.origin().member(other, now()).unwrap_err();
+    let refused = accepted.origin().member(other).unwrap_err();
     assert!(refused.message.contains(&other.to_string()), "{refused}");
 }
 
 #[tokio::test]
-async fn expired_and_future_certificates_are_refused_with_their_date() {
+async fn members_ignore_each_others_dates_and_a_joining_host_does_not() {
     let site = Site::new(CLUSTER);
-    let mut server = Server::listen(Kind::Peers, &site.member(1)).await;
+    for at in [long_ago(), WallTime(now().0 + 24 * 3600 * 1000)] {
+        let dated = |node| Material::load(site.admit(node, at).member_paths()).unwrap();
+        let mut server = Server::listen(Kind::Peers, &dated(1)).await;
+        let member = tls::peer_client(&dated(2), site.identity(1)).unwrap();
+        let joiner = tls::joiner(pki::fingerprint(site.peer.certificate())).unwrap();
+
+        let (accepted, connected) = server.meet(member, member_name()).await;
+        let (_, joined) = server.meet(joiner, member_name()).await;
+
+        connected.unwrap();
+        assert_eq!(accepted.unwrap().origin().member(CLUSTER).unwrap().identity, site.identity(2));
+        assert!(joined.unwrap_err().ends_with(tls::COMPARE_CLOCKS));
+    }
+}
+
+#[tokio::test]
+async fn expired_and_future_client_certificates_are_refused_with_their_date() {
+    let site = Site::new(CLUSTER);
+    let mut server = Server::listen(Kind::Api, &site.api(1)).await;
     let later = WallTime(now().0 + 24 * 3600 * 1000);
 
     for (at, words) in
         [(long_ago(), "its certificate expired on 20"), (later, "not valid before 20")]
     {
-        let material = Material::load(site.admit(2, at).member_paths()).unwrap();
-        let client = tls::peer_client(&material, site.identity(1)).unwrap();
+        let client = site.connector(Some(&site.client_of("a", ApiRole::Viewer, at)));
 
-        let why = refusal(server.meet(client, member_name()).await.0);
+        let why = refusal(server.meet(client, host_name()).await.0);
 
         assert!(why.contains(words), "{why}");
     }

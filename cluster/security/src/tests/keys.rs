@@ -112,6 +112,27 @@ fn certificates_are_due_for_renewal_after_two_thirds_of_their_time() {
 }
 
 #[test]
+fn a_certificate_from_the_future_is_due_unless_the_clock_has_been_reset() {
+    let certificate = Site::new(CLUSTER).client_of("a", ApiRole::Viewer, now()).certificate;
+    let (begin, _) = identity::validity(&certificate).unwrap();
+
+    assert!(!pki::renewal_due(&certificate, begin).unwrap());
+    assert!(pki::renewal_due(&certificate, WallTime(begin.0 - 1)).unwrap());
+    assert!(!pki::renewal_due(&certificate, WallTime(0)).unwrap());
+}
+
+#[test]
+fn a_ca_is_valid_whatever_the_clock_showed_when_it_was_made() {
+    let in_2030 = WallTime(1_900_000_000_000);
+    for shown in [WallTime(0), WallTime(2 * in_2030.0)] {
+        let ca = Ca::generate(Root::Client, CLUSTER, shown).unwrap();
+
+        let (begin, end) = identity::validity(ca.certificate()).unwrap();
+        assert!((begin..end).contains(&in_2030), "{shown:?}");
+    }
+}
+
+#[test]
 fn no_certificate_outlives_its_ca_and_an_ended_one_issues_none() {
     let site = Site::new(CLUSTER);
     let (_, end) = identity::validity(site.client.certificate()).unwrap();

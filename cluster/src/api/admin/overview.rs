@@ -9,7 +9,6 @@ use bridge_model::text::Escaped;
 use bridge_model::topology::Failover;
 use bridge_model::types::{Name, Revision};
 use cluster_raft::node::NodeStatus;
-use cluster_security::expiry::Expiry;
 use failover::coverage::Coverage;
 use proto::replicated::member_role_number;
 use proto::v1;
@@ -17,7 +16,7 @@ use proto::v1::cluster::Health;
 
 use super::super::{Backend, MemberRefusal, VlanFault, health, still_waiting, wire};
 use super::{member_errors, redundancy};
-use crate::host::{FaultKind, Heard, SILENCE, StorageFault, stranded};
+use crate::host::{ClockSkew, FaultKind, Heard, SILENCE, StorageFault, stranded};
 
 /// Who has so many entries less than the leader is behind.
 const BEHIND: u64 = 1000;
@@ -191,12 +190,8 @@ impl View<'_> {
             );
             return (Health::Unavailable, vec![note]);
         }
-        let expiring = self.backend.expiring();
-        let mut notes: Vec<_> = expiring.iter().map(|expiry| expiry.message.clone()).collect();
-        // The others seem to be gone, and are not.
-        if expiring.iter().any(Expiry::cuts_off) && members.len() > 1 {
-            return (Health::Unavailable, notes);
-        }
+        let mut notes = self.time_notes();
+        let has_time_notes = !notes.is_empty();
         // A leader that was cut off finds out later than we do.
         let is_stuck = self.status.leader.is_none() || !votes.are_enough();
         if is_stuck {
@@ -256,7 +251,7 @@ impl View<'_> {
         notes.extend(member_errors::notes(members, &said));
         notes.extend(self.remarks(members));
         let degraded = !waiting.is_empty()
-            || !expiring.is_empty()
+            || has_time_notes
             || !refusals.is_empty()
             || is_anyone_missing
             || !cut_off.is_empty()
@@ -312,6 +307,13 @@ impl View<'_> {
                 (if is_worse { Health::Degraded } else { health }, told.chain(notes).collect())
             }
         }
+    }
+
+    /// Wrong clocks, and certificates that expire.
+    fn time_notes(&self) -> Vec<String> {
+        let skews = self.backend.clock_skews().into_iter().filter(ClockSkew::is_excessive);
+        let skews = skews.map(|skew| format!("{skew}: synchronise the members' clocks with NTP"));
+        skews.chain(self.backend.expiring().into_iter().map(|expiry| expiry.message)).collect()
     }
 
     /// The members that answer, and report that all their tunnels are down.

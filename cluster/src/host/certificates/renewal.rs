@@ -25,7 +25,7 @@ use crate::host::failures::{blocking, elsewhere, not_initialised};
 use crate::host::keys::Trust;
 use crate::host::state::{Shared, others};
 
-/// How often certificates are checked. Often, because the wall clock can jump: a suspended VM resumes.
+/// How often certificates are checked, besides after each step of the clock.
 const INTERVAL: Duration = Duration::from_secs(60);
 
 /// How often certificates that end soon are logged: a witness has no `sluice status` to show them.
@@ -42,6 +42,7 @@ pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Tr
     let mut pause = PAUSES.0;
     let mut next_reminder = Instant::now();
     loop {
+        let steps = shared.time.steps();
         let member = renew_member(&shared, me, &*transport).await;
         let server = renew_server(&shared).await;
         let wait = match member.and(server) {
@@ -50,7 +51,7 @@ pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Tr
                 INTERVAL
             }
             Err(failure) => {
-                tracing::warn!(error = %failure, retry_in = %Readable(pause), "cannot renew a certificate that expires soon");
+                tracing::warn!(error = %failure, retry_in = %Readable(pause), "cannot renew a certificate that is due");
                 let wait = pause;
                 pause = (pause * 2).min(PAUSES.1);
                 wait
@@ -62,7 +63,9 @@ pub(crate) async fn run(shared: Arc<Shared>, me: Identity, transport: Arc<dyn Tr
                 tracing::warn!("{}", expiry.message);
             }
         }
-        tokio::time::sleep(wait).await;
+        if tokio::time::timeout(wait, shared.time.stepped_since(steps)).await.is_ok() {
+            pause = PAUSES.0;
+        }
     }
 }
 

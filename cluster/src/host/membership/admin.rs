@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use bridge_model::replicated::{
     Action, Author, MemberRole, Members, NodeId, Purpose, Replicated, RotationPhase, Token,
-    TokenDigest, WallTime,
+    WallTime,
 };
 use bridge_model::types::Name;
 use cluster_raft::node::Node;
@@ -38,8 +38,11 @@ struct Span {
     usual: Duration,
 }
 
+/// The longest lifetime of a join token.
+pub(super) const MAX_JOIN_LIFETIME: Duration = Duration::from_secs(24 * 60 * 60);
+
 const JOIN_SPAN: Span =
-    Span { least: Duration::from_secs(1), most: Duration::from_secs(24 * 60 * 60), usual: HOUR };
+    Span { least: Duration::from_secs(1), most: MAX_JOIN_LIFETIME, usual: HOUR };
 const API_SPAN: Span = Span {
     least: Duration::from_secs(1),
     most: Duration::from_secs(3650 * 24 * 60 * 60),
@@ -146,8 +149,18 @@ fn client_name(name: &str) -> Result<String, Failure> {
 }
 
 async fn mint(shared: &Shared, author: Author, token: Token) -> Result<(), Failure> {
-    let TokenDigest(_) = token.digest;
-    shared.node()?.propose(Action::Mint(token), author, None).await.map(drop)
+    let (node, expires) = (shared.node()?, token.expires);
+    node.propose(Action::Mint(token), author, None).await.map(drop).map_err(|failure| {
+        if failure.reason != ErrorReason::TokenInvalid {
+            return failure;
+        }
+        let message = format!(
+            "the token would expire at {}, and the cluster's log has already passed that time: a clock is or \
+             was wrong. See `sluice cluster status` and docs/ops/clocks.md, or give a longer --lifetime",
+            cluster_security::written(expires)
+        );
+        Failure { message, ..failure }
+    })
 }
 
 /// Where a host that joins can ask: this member first, then others that can admit.

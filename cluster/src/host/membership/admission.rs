@@ -28,6 +28,7 @@ use proto::v1::ErrorReason;
 use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
+use super::admin::MAX_JOIN_LIFETIME;
 use crate::host::directory::KeysLock;
 use crate::host::failures::{blocking, elsewhere, not_initialised, token_invalid};
 use crate::host::keys::{Handed, Trust};
@@ -39,6 +40,9 @@ const AT_ONCE: usize = 4;
 /// How long a stranger waits for its refusal, so that guessing is slow. Then it is looked once more: the
 /// token may be so new that this member had not heard of it.
 const PENALTY: Duration = Duration::from_millis(500);
+
+/// How far ahead the clock that dated a join token may be.
+const CLOCK_MARGIN: Duration = Duration::from_secs(60 * 60);
 
 /// The longest address.
 const ADDRESS_LIMIT: usize = 255;
@@ -221,7 +225,11 @@ fn judge(token: Option<&Token>, now: WallTime) -> Result<MemberRole, Failure> {
     if token.expires <= now {
         return Err(token_invalid("it has expired"));
     }
+    let left = Duration::from_millis(token.expires.0 - now.0);
     match token.purpose {
+        Purpose::Join(_) if left > MAX_JOIN_LIFETIME + CLOCK_MARGIN => {
+            Err(token_invalid("it was created while a clock was ahead, or the clock is behind now"))
+        }
         Purpose::Join(role) => Ok(role),
         Purpose::Api(_) => Err(token_invalid("it is for clients of the API")),
     }

@@ -176,10 +176,14 @@ async fn ask(
         }
     }
     Err(last_refusal.unwrap_or_else(|| {
-        let message = format!(
-            "no member could be reached: {}. Is the address right (--address), and is the port open?",
-            silent.join("; ")
-        );
+        let reasons = silent.join("; ");
+        let message = if silent.iter().any(|why| why.ends_with(tls::COMPARE_CLOCKS)) {
+            format!("no member could be verified: {reasons}")
+        } else {
+            format!(
+                "no member could be reached: {reasons}. Is the address right (--address), and is the port open?"
+            )
+        };
         Failure::new(ErrorReason::MemberUnreachable, message)
     }))
 }

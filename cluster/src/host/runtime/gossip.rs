@@ -4,7 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::replicated::{Member, NodeId};
+use bridge_model::replicated::{Member, NodeId, WallTime};
 use cluster_mac_sync::Receipt;
 use cluster_raft::store::Identity;
 use cluster_raft::transport::{Callee, Lane, Transport};
@@ -111,9 +111,14 @@ impl Speaker {
             to: to.0,
             message: Some(peer_request::Message::Gossip(gossip)),
         };
+        let called = shared.now();
         match self.transport.call(&self.to, request, LIMIT).await.ok()?.message? {
             peer_response::Message::Gossip(answer) => {
-                let cluster::GossipResponse { report, incarnation, upto, resync, roster } = answer;
+                let cluster::GossipResponse { report, incarnation, upto, resync, roster, wall_ms } =
+                    answer;
+                if let Some((member, wall)) = shared.state().members.get(to).zip(wall_ms) {
+                    shared.time.hear(member, WallTime(wall), called);
+                }
                 shared.judged(to, false);
                 if let Some(report) = report {
                     shared.hear(to, report.into(), roster);
@@ -157,5 +162,6 @@ pub(crate) fn receive(
     let Receipt { incarnation, upto, resync } = receipt.unwrap_or_default();
     let roster = gossip.wants_roster.then(|| shared.gossip.lock().roster(shared.now())).flatten();
     let report = Some(shared.own_report().into());
-    cluster::GossipResponse { report, incarnation, upto, resync, roster }
+    let wall_ms = Some(shared.time.own().wall.0);
+    cluster::GossipResponse { report, incarnation, upto, resync, roster, wall_ms }
 }

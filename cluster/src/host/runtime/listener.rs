@@ -72,7 +72,6 @@ fn serve(
     let acquaintances = Arc::clone(shared);
     let peers = PeerService::server(
         (me.cluster, me.node),
-        Arc::clone(&shared.options.wall),
         Arc::new(move |node, key| !acquaintances.is_stranger(node, Some(key))),
         Arc::new(HostHandler(Arc::clone(shared))),
     );
@@ -80,7 +79,7 @@ fn serve(
         .max_decoding_message_size(ADMISSION_LIMIT);
     let relayed = RelayServer::new(RelayService(Arc::clone(shared)))
         .max_decoding_message_size(relay::REQUEST_BYTES);
-    let relayed = InterceptedService::new(relayed, Gate::new(me.cluster, &shared.options.wall));
+    let relayed = InterceptedService::new(relayed, Gate::new(me.cluster));
     let routes = Routes::new(peers).add_service(admission).add_service(relayed);
     Ok(server::serve(listener, config, refusals, routes))
 }

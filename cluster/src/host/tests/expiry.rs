@@ -61,35 +61,32 @@ async fn a_certificate_of_the_operator_is_reported_before_and_after_its_end() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_gateway_that_was_off_past_its_expiry_comes_back_by_itself() {
-    let a = founder().await;
-    let mut b = member(&a, v1::MemberRole::Gateway, "gw-b").await;
-    switch_off_for_years(&b, &a).await;
-    add(a.it(), "meanwhile").await.unwrap();
+async fn a_member_that_was_off_past_its_expiry_comes_back_by_itself() {
+    for role in [v1::MemberRole::Gateway, v1::MemberRole::Host] {
+        let a = founder().await;
+        let mut b = member(&a, role, "gw-b").await;
+        switch_off_for_years(&b, &a).await;
+        add(a.it(), "meanwhile").await.unwrap();
 
-    b.restart().await;
+        b.restart().await;
 
-    until("what it has missed", || has(&b.it().state(), "meanwhile")).await;
-    assert_eq!(expiring(&b), []);
+        until("what it has missed", || has(&b.it().state(), "meanwhile")).await;
+        until("a renewed certificate", || expiring(&b).is_empty()).await;
+    }
 }
 
 #[tokio::test(flavor = "multi_thread")]
-async fn a_host_that_was_off_past_its_expiry_comes_back_the_way_it_is_told() {
-    let a = founder().await;
+async fn a_host_whose_certificate_is_refused_can_join_its_own_cluster_again() {
+    let (a, foreign) = (founder().await, founder().await);
     add(a.it(), "before").await.unwrap();
     let mut b = member(&a, v1::MemberRole::Host, "node-b").await;
     b.settled().await;
-    switch_off_for_years(&b, &a).await;
+    // A CA that the others do not trust, as after a missed rotation.
+    switch_off_for_years(&b, &foreign).await;
     b.restart().await;
     until("the state in its store", || b.it().state().members.iter().count() == 2).await;
 
-    let told = b.it().expiring().remove(0);
-    assert!(told.cuts_off(), "{told:?}");
-    for step in ["cluster remove node-b", "cluster token --join host", "cluster join TOKEN"] {
-        assert!(told.message.contains(step), "{told:?}");
-    }
     let token = a.token(v1::MemberRole::Host).await.unwrap();
-    let foreign = founder().await;
     for token in [&token, &foreign.token(v1::MemberRole::Host).await.unwrap()] {
         let refused = b.join(token).await.unwrap_err();
         assert_eq!(refused.reason, ErrorReason::AlreadyAMember, "{refused}");

@@ -1,6 +1,7 @@
 //! Clusters of several hosts in one process, over TCP and TLS on the loopback.
 
 mod clients;
+mod clocks;
 mod expiry;
 mod joining;
 mod keys;
@@ -13,7 +14,7 @@ use std::collections::BTreeMap;
 use std::net::{SocketAddr, TcpListener};
 use std::path::Path;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicI64, Ordering};
 use std::time::Duration;
 
 use bridge_model::replicated::{
@@ -33,17 +34,21 @@ const PATIENCE: Duration = Duration::from_secs(40);
 
 /// Wall clock of the tests: real, so that certificates are good, plus what a test adds.
 #[derive(Clone, Default)]
-struct Clock(Arc<AtomicU64>);
+struct Clock(Arc<AtomicI64>);
 
 impl Clock {
     fn advance(&self, by: Duration) {
-        self.0.fetch_add(milliseconds(by), Ordering::Relaxed);
+        self.0.fetch_add(milliseconds(by).try_into().unwrap(), Ordering::Relaxed);
+    }
+
+    fn set_days_ahead(&self, days: i64) {
+        self.0.store(days * 24 * 60 * 60 * 1000, Ordering::Relaxed);
     }
 
     #[expect(clippy::disallowed_methods, reason = "certificates are checked by the real time")]
     fn now(&self) -> WallTime {
         let real = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH).unwrap();
-        WallTime(milliseconds(real) + self.0.load(Ordering::Relaxed))
+        WallTime(milliseconds(real).saturating_add_signed(self.0.load(Ordering::Relaxed)))
     }
 }
 

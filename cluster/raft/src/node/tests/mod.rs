@@ -334,6 +334,28 @@ async fn a_change_on_trial_is_undone_after_a_leader_had_a_wrong_clock() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_step_of_the_wall_clock_neither_shortens_nor_extends_a_trial() {
+    const YEAR_MS: u64 = 365 * 24 * 60 * 60 * 1000;
+    for (before, after) in [(0, YEAR_MS), (YEAR_MS, 0)] {
+        let lab = Lab::new().await;
+        lab.ahead.store(before, Ordering::Relaxed);
+        let Action::Change(mut change) = new_bridge("red") else { panic!() };
+        change.trial = Some(Duration::from_secs(30));
+        lab.write(Action::Change(change)).await.unwrap();
+        tokio::time::sleep(Duration::from_secs(1)).await;
+
+        lab.ahead.store(after, Ordering::Relaxed);
+
+        tokio::time::sleep(Duration::from_secs(28)).await;
+        assert!(has_bridge(&lab.nodes[&1], "red"));
+        assert!(lab.nodes[&1].status().trial_left.unwrap() <= Duration::from_secs(1));
+        tokio::time::sleep(Duration::from_secs(2)).await;
+        assert!(!has_bridge(&lab.nodes[&1], "red"));
+        lab.stop().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_host_is_not_followed_and_makes_no_members() {
     let mut lab = Lab::new().await;
     let host = lab.join(MemberRole::Host).await;
