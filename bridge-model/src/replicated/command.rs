@@ -86,6 +86,13 @@ pub enum Action {
     },
     /// A member's new name, address or key. Role and number stay.
     Amend(Member),
+    /// Replaces the cluster addresses of a member after its first.
+    Advertise {
+        /// Which.
+        member: NodeId,
+        /// Each `host:port`.
+        further: Vec<String>,
+    },
     /// A member goes, for good.
     Expel(NodeId),
     /// Sets the clock of the log back to the time of this command.

@@ -9,6 +9,7 @@
 //!
 //! It must not know how commands come to be ordered, stored or sent.
 
+mod addresses;
 mod annotated;
 mod blocks;
 mod clock;
@@ -30,6 +31,7 @@ mod waiting;
 use std::collections::BTreeMap;
 use std::sync::Arc;
 
+pub use addresses::MAX_ADDRESSES;
 pub use annotated::Annotated;
 pub use command::{
     Action, Answer, Author, Change, Changed, Command, Edit, Etag, Guards, Presence, Refusal,
@@ -100,6 +102,8 @@ pub struct Replicated {
     pub confirmed: Option<Revision>,
     /// Members.
     pub members: Members,
+    /// The cluster addresses after [`Member::address`], of the members that have several.
+    pub further_addresses: SharedMap<NodeId, Vec<String>>,
     /// Tokens.
     pub tokens: Tokens,
     /// Who may forward what (redundancy rule 2); `None` before the first term.
@@ -136,8 +140,10 @@ impl Replicated {
             Action::Found { cluster, member } => self.found(*cluster, member)?,
             Action::Admit { member, token, .. } => return self.admit(index, member, *token),
             Action::Amend(member) => self.members.amend(member)?,
+            Action::Advertise { member, further } => self.advertise(*member, further)?,
             Action::Expel(id) => {
                 self.members.expel(*id)?;
+                self.further_addresses.remove(id);
                 self.drained.remove(id);
                 self.advance_rotation();
             }

@@ -55,7 +55,7 @@ impl Action {
         match self {
             Self::Change(change) => of_change(change),
             Self::Restore(site) => of_site(site),
-            Self::RewindClock => LogVersion::V3,
+            Self::RewindClock | Self::Advertise { .. } => LogVersion::V3,
             Self::Grant(term) if term.failover.unless_default().is_some() => LogVersion::V2,
             Self::Rotate(_) => LogVersion::V2,
             Self::Confirm(_)

@@ -4,6 +4,7 @@
 //! file, no workers. `sluice --endpoints unix:PATH cluster join TOKEN` brings it into a cluster.
 #![forbid(unsafe_code)]
 
+use std::collections::BTreeSet;
 use std::io::{self, Write as _};
 use std::net::SocketAddr;
 use std::ops::ControlFlow;
@@ -14,7 +15,7 @@ use std::process::ExitCode;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
-use bridge_model::replicated::{MemberRole, WallTime};
+use bridge_model::replicated::{MAX_ADDRESSES, MemberRole, WallTime};
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{Name, Revision};
 use clap::Parser;
@@ -43,12 +44,12 @@ struct Arguments {
     /// Directory for the store, keys and the audit log.
     #[arg(long, value_name = "DIR", default_value = "/var/lib/sluice-witness")]
     state: PathBuf,
-    /// Address to listen on for other members.
-    #[arg(long, value_name = "ADDRESS:PORT")]
-    listen: SocketAddr,
-    /// Address at which other members reach this host, if it differs from --listen.
+    /// Address to listen on for other members. Repeat it for each management network.
+    #[arg(long, value_name = "ADDRESS:PORT", required = true)]
+    listen: Vec<SocketAddr>,
+    /// Address at which other members reach this host, if it differs from --listen. May be repeated.
     #[arg(long, value_name = "HOST:PORT")]
-    advertise: Option<String>,
+    advertise: Vec<String>,
     /// Local socket of the API.
     #[arg(long, value_name = "PATH", default_value = "/run/sluice-witness/sluice.sock")]
     socket: PathBuf,
@@ -74,14 +75,18 @@ fn main() -> ExitCode {
 
 fn run(arguments: Arguments) -> Result<(), String> {
     let _log = cluster::logging::start();
-    if arguments.listen.ip().is_unspecified() && arguments.advertise.is_none() {
+    check_addresses("--listen", &arguments.listen)?;
+    check_addresses("--advertise", &arguments.advertise)?;
+    if arguments.advertise.is_empty()
+        && let Some(wildcard) =
+            arguments.listen.iter().find(|address| address.ip().is_unspecified())
+    {
         return Err(format!(
-            "--listen {}: members cannot reach that address: give a reachable one with --advertise HOST:PORT",
-            arguments.listen
+            "--listen {wildcard}: members cannot reach that address: give a reachable one with --advertise HOST:PORT"
         ));
     }
     if let Some(address) = arguments.metrics_listen
-        && (address.port() == 0 || address == arguments.listen)
+        && (address.port() == 0 || arguments.listen.contains(&address))
     {
         return Err(format!(
             "--metrics-listen {address}: give the metrics a port of their own, such as 7480"
@@ -90,6 +95,17 @@ fn run(arguments: Arguments) -> Result<(), String> {
     let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
     let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
     runtime.block_on(serve(arguments))
+}
+
+fn check_addresses<T: Ord + std::fmt::Display>(flag: &str, addresses: &[T]) -> Result<(), String> {
+    let (count, mut seen) = (addresses.len(), BTreeSet::new());
+    if count > MAX_ADDRESSES {
+        return Err(format!(
+            "{flag} is given {count} times: give at most {MAX_ADDRESSES} addresses"
+        ));
+    }
+    let repeated = addresses.iter().find(|address| !seen.insert(*address));
+    repeated.map_or(Ok(()), |address| Err(format!("{flag} {address} is given twice: remove one")))
 }
 
 async fn serve(arguments: Arguments) -> Result<(), String> {
@@ -102,7 +118,7 @@ async fn serve(arguments: Arguments) -> Result<(), String> {
         role: MemberRole::Witness,
         version: env!("CARGO_PKG_VERSION").to_owned(),
         directory: arguments.state,
-        listen: Some(arguments.listen),
+        listen: arguments.listen,
         advertise: arguments.advertise,
         first_site: Arc::new(Topology::default()),
         wall: Arc::new(wall),

@@ -22,6 +22,7 @@ use sha2::{Digest as _, Sha256};
 use super::StartError;
 use super::directory::KeysLock;
 use super::failures::not_initialised;
+use crate::transport::addresses::AddressBook;
 use crate::transport::client::GrpcTransport;
 
 /// The key of heartbeats and loop probes. Everyone that may hold a lease or be an arbiter has the key of
@@ -46,6 +47,7 @@ pub(crate) struct Trust {
     heartbeat_key: Mutex<Option<HeartbeatKey>>,
     renewal: Renewal,
     wall: Wall,
+    book: AddressBook,
     relays: GrpcTransport,
 }
 
@@ -57,7 +59,11 @@ impl std::fmt::Debug for Trust {
 
 impl Trust {
     /// Of a directory; `None`: this host has none yet.
-    pub(crate) fn load(directory: &Path, wall: &Wall) -> Result<Option<Self>, StartError> {
+    pub(crate) fn load(
+        directory: &Path,
+        wall: &Wall,
+        book: AddressBook,
+    ) -> Result<Option<Self>, StartError> {
         let files = KeyDirectory::new(directory);
         if !files.is_initialised() {
             return Ok(None);
@@ -76,7 +82,8 @@ impl Trust {
         let holds_key = matches!(files.load_ca(Root::Peer), Ok(Some(_)));
         let renewal = if holds_key { Renewal::Itself } else { Renewal::ByOthers };
         Ok(Some(Self {
-            relays: GrpcTransport::new(Arc::clone(&material), own.identity.cluster),
+            relays: GrpcTransport::new(Arc::clone(&material), own.identity, book.clone()),
+            book,
             files,
             material,
             own,
@@ -164,7 +171,7 @@ impl Trust {
 
     /// The way to other members.
     pub(crate) fn transport(&self) -> Arc<dyn Transport> {
-        Arc::new(GrpcTransport::new(self.material.clone(), self.own.identity.cluster))
+        Arc::new(GrpcTransport::new(self.material.clone(), self.own.identity, self.book.clone()))
     }
 
     /// The way for relayed reads, which share no connection with Raft or gossip.

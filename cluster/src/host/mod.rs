@@ -77,10 +77,10 @@ pub struct Options {
     pub version: String,
     /// Where the store, keys and certificates are.
     pub directory: PathBuf,
-    /// Where it listens for members; `None`: it is alone.
-    pub listen: Option<SocketAddr>,
-    /// Where members reach it, `host:port`; default: `listen`.
-    pub advertise: Option<String>,
+    /// Where it listens for members; empty if it is alone.
+    pub listen: Vec<SocketAddr>,
+    /// Where members reach it, each `host:port`; if empty, at `listen`.
+    pub advertise: Vec<String>,
     /// The site that it begins with if it founds a cluster.
     pub first_site: Arc<Topology>,
     /// The wall clock. In [`Cluster::options`] it is the cluster time, which other members can correct.
@@ -143,7 +143,7 @@ impl Cluster {
         let (orders, taken) = mpsc::channel(4);
         let (ready, started) = oneshot::channel();
         let threads = |why: &dyn std::fmt::Display| StartError::Threads(why.to_string());
-        if let Some(address) = shared.options.listen {
+        if let Some(&address) = shared.options.listen.first() {
             let began = Instant::now();
             let is_witness = shared.options.role == MemberRole::Witness;
             let leases = Leases::start(address, Arc::new(move || began.elapsed()), is_witness);

@@ -145,10 +145,19 @@ impl Shared {
         self.time.uptime()
     }
 
-    /// The address that others are told.
+    /// The addresses that others are told.
+    pub(crate) fn addresses(&self) -> Vec<String> {
+        let Options { listen, advertise, .. } = &self.options;
+        if advertise.is_empty() {
+            listen.iter().map(ToString::to_string).collect()
+        } else {
+            advertise.clone()
+        }
+    }
+
+    /// The first of them, which is in the member list.
     pub(crate) fn address(&self) -> Option<String> {
-        let listen = self.options.listen?;
-        Some(self.options.advertise.clone().unwrap_or_else(|| listen.to_string()))
+        self.addresses().into_iter().next()
     }
 
     /// Why changes must be refused so that housekeeping has room, if so.
@@ -530,8 +539,8 @@ mod tests {
             role: MemberRole::Gateway,
             version: String::new(),
             directory: std::path::PathBuf::new(),
-            listen: None,
-            advertise: None,
+            listen: Vec::new(),
+            advertise: Vec::new(),
             first_site: Arc::default(),
             wall: Arc::new(|| WallTime(0)),
             seed: 1,

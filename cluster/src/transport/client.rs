@@ -8,7 +8,6 @@ use std::io;
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::replicated::ClusterId;
 use bridge_model::text::{Quoted, Readable};
 use cluster_raft::transport::{CallError, Callee, MESSAGE_OCTETS, Transport};
 use cluster_security::identity::MemberIdentity;
@@ -18,7 +17,9 @@ use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
 use proto::cluster::peer_client::PeerClient;
 use proto::cluster::relay_client::RelayClient;
-use proto::cluster::{PeerRequest, PeerResponse, RelayRequest, RelayResponse};
+use proto::cluster::{
+    PeerRequest, PeerResponse, RelayRequest, RelayResponse, VersionRequest, peer_request,
+};
 use proto::limits::RELAYED_ANSWER_BYTES;
 use rustls::ClientConfig;
 use tokio::net::TcpStream;
@@ -26,6 +27,7 @@ use tokio_rustls::TlsConnector;
 use tonic::Code;
 use tonic::transport::{Channel, Endpoint};
 
+use super::addresses::{AddressBook, race};
 use super::relay::ENVELOPE_BYTES;
 
 /// How long a connection may take to be made.
@@ -84,15 +86,18 @@ pub(crate) fn reason(status: &tonic::Status) -> String {
 #[derive(Debug)]
 pub(crate) struct GrpcTransport {
     material: Arc<Material>,
-    cluster: ClusterId,
+    me: MemberIdentity,
+    book: AddressBook,
+    /// The route that answered last, for callees with several addresses.
+    preferred: Mutex<HashMap<Callee, Callee>>,
     /// Each with the generation of `material` that it was made in.
     channels: Mutex<HashMap<Callee, (Channel, u64)>>,
 }
 
 impl GrpcTransport {
-    /// Of a member of `cluster` with these keys. Connects to nobody yet.
-    pub(crate) fn new(material: Arc<Material>, cluster: ClusterId) -> Self {
-        Self { material, cluster, channels: Mutex::default() }
+    /// Of the member `me` with these keys. Connects to nobody yet.
+    pub(crate) fn new(material: Arc<Material>, me: MemberIdentity, book: AddressBook) -> Self {
+        Self { material, me, book, preferred: Mutex::default(), channels: Mutex::default() }
     }
 
     fn channel(&self, to: &Callee) -> Result<Channel, CallError> {
@@ -103,7 +108,7 @@ impl GrpcTransport {
             return Ok(channel.clone());
         }
         let unreachable = |why| CallError::Unreachable { callee: to.clone(), why };
-        let callee = MemberIdentity { cluster: self.cluster, node: to.node };
+        let callee = MemberIdentity { cluster: self.me.cluster, node: to.node };
         let config = tls::peer_client(&self.material, callee)
             .map_err(|error| unreachable(error.to_string()))?;
         let channel = channel(&to.address, config).map_err(unreachable)?;
@@ -114,15 +119,67 @@ impl GrpcTransport {
         Ok(channel)
     }
 
+    /// `to` at an address that works.
+    async fn route(&self, to: &Callee) -> Result<Callee, CallError> {
+        let routes = self.book.routes(to);
+        if routes.len() == 1 {
+            return Ok(to.clone());
+        }
+        let preferred = self.preferred.lock().get(to).unwrap_or(to).clone();
+        let winner = race(&routes, &preferred, |route| self.probe(route)).await?;
+        if *winner != preferred {
+            tracing::debug!(member = %to.node, address = winner.address, "switching to another cluster address");
+            self.preferred.lock().insert(to.clone(), winner.clone());
+            // When its network returns, a new connection is faster than one in retransmission back-off.
+            self.channels.lock().remove(&preferred);
+        }
+        Ok(winner.clone())
+    }
+
+    /// Succeeds if the member answers at this address, even with a refusal.
+    async fn probe(&self, to: &Callee) -> Result<(), CallError> {
+        let mut client = PeerClient::new(self.channel(to)?);
+        let request = PeerRequest {
+            cluster_id: self.me.cluster.0.to_vec().into(),
+            from: self.me.node.0,
+            to: to.node.0,
+            message: Some(peer_request::Message::Version(VersionRequest {})),
+        };
+        // In a task, so that a probe which loses its race does not leave a handshake half done.
+        let call = tokio::time::timeout(CONNECT_LIMIT, async move { client.call(request).await });
+        let why = match tokio::spawn(call).await {
+            Ok(Ok(Err(status))) if !is_refusal(&status) => reason(&status),
+            Ok(Ok(_)) => return Ok(()),
+            Ok(Err(_)) | Err(_) => no_answer(CONNECT_LIMIT),
+        };
+        Err(CallError::Unreachable { callee: to.clone(), why })
+    }
+
+    async fn send(&self, to: &Callee, request: PeerRequest) -> Result<PeerResponse, CallError> {
+        let callee = self.route(to).await?;
+        let mut client = PeerClient::new(self.channel(&callee)?)
+            .max_decoding_message_size(MESSAGE_OCTETS)
+            .max_encoding_message_size(MESSAGE_OCTETS);
+        client.call(request).await.map(tonic::Response::into_inner).map_err(|status| {
+            if is_refusal(&status) {
+                // The connection may be older than this member's certificate: the next one is made with the
+                // certificate of then.
+                self.channels.lock().remove(&callee);
+                return CallError::Refused { callee, why: status.message().to_owned() };
+            }
+            CallError::Unreachable { callee, why: reason(&status) }
+        })
+    }
+
     /// Relays the call of a client, without a time limit.
     pub(crate) async fn relay(
         &self,
         to: &Callee,
         request: RelayRequest,
     ) -> Result<RelayResponse, tonic::Status> {
-        let channel =
-            self.channel(to).map_err(|error| tonic::Status::unavailable(error.to_string()))?;
-        let mut client = RelayClient::new(channel)
+        let unavailable = |error: CallError| tonic::Status::unavailable(error.to_string());
+        let to = &self.route(to).await.map_err(unavailable)?;
+        let mut client = RelayClient::new(self.channel(to).map_err(unavailable)?)
             .max_decoding_message_size(RELAYED_ANSWER_BYTES + ENVELOPE_BYTES);
         client.read(request).await.map(tonic::Response::into_inner).inspect_err(|_| {
             // The next attempt does not wait on a connection that may be dead.
@@ -134,7 +191,8 @@ impl GrpcTransport {
 #[tonic::async_trait]
 impl Transport for GrpcTransport {
     fn release(&self, to: &Callee) {
-        self.channels.lock().remove(to);
+        self.preferred.lock().remove(to);
+        self.channels.lock().retain(|route, _| (route.node, route.lane) != (to.node, to.lane));
     }
 
     async fn call(
@@ -143,21 +201,15 @@ impl Transport for GrpcTransport {
         request: PeerRequest,
         limit: Duration,
     ) -> Result<PeerResponse, CallError> {
-        let unreachable = |why: String| CallError::Unreachable { callee: to.clone(), why };
-        let mut client = PeerClient::new(self.channel(to)?)
-            .max_decoding_message_size(MESSAGE_OCTETS)
-            .max_encoding_message_size(MESSAGE_OCTETS);
-        let answer = tokio::time::timeout(limit, client.call(request)).await;
-        let answer =
-            answer.map_err(|_| unreachable(format!("no answer in {}", Readable(limit))))?;
-        answer.map(tonic::Response::into_inner).map_err(|status| {
-            if matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied) {
-                // The connection may be older than this member's certificate: the next one is made with the
-                // certificate of then.
-                self.channels.lock().remove(to);
-                return CallError::Refused { callee: to.clone(), why: status.message().to_owned() };
-            }
-            unreachable(reason(&status))
-        })
+        let answer = tokio::time::timeout(limit, self.send(to, request)).await;
+        answer.map_err(|_| CallError::Unreachable { callee: to.clone(), why: no_answer(limit) })?
     }
+}
+
+fn is_refusal(status: &tonic::Status) -> bool {
+    matches!(status.code(), Code::Unauthenticated | Code::PermissionDenied)
+}
+
+fn no_answer(limit: Duration) -> String {
+    format!("no answer in {}", Readable(limit))
 }

@@ -19,6 +19,7 @@ use tokio::net::TcpListener;
 use tonic::Code;
 use tonic::service::Routes;
 
+use super::addresses::AddressBook;
 use super::client::{self, GrpcTransport};
 use super::server::{PeerHandler, PeerService, Serving, serve};
 
@@ -53,7 +54,8 @@ fn material(directory: &Path, ca: &Ca, node: u64) -> Arc<Material> {
 }
 
 fn caller(material: &Arc<Material>) -> GrpcTransport {
-    GrpcTransport::new(Arc::clone(material), CLUSTER)
+    let me = MemberIdentity::from_certificate(&material.certificate().unwrap()).unwrap().identity;
+    GrpcTransport::new(Arc::clone(material), me, AddressBook::empty())
 }
 
 async fn listen(material: &Arc<Material>, node: u64, at: &str) -> (SocketAddr, Serving) {

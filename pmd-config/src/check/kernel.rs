@@ -136,9 +136,9 @@ pub fn shared_with_host(node: &NodeFile, host: &Host, interface: &Interface) -> 
 fn carried_for_host(node: &NodeFile, host: &Host, name: &str) -> Option<String> {
     let cluster = || {
         let cluster = node.cluster.as_ref()?;
-        let advertised = cluster.advertise.parse::<SocketAddr>().ok();
-        let is_ours = |ip| ip == cluster.listen.ip() || advertised.is_some_and(|at| at.ip() == ip);
-        let mut own = host.addresses.iter().filter(|one| is_ours(one.address));
+        let advertised = cluster.advertise.iter().filter_map(|at| at.parse::<SocketAddr>().ok());
+        let ours: Vec<_> = advertised.chain(cluster.listen.clone()).map(|at| at.ip()).collect();
+        let mut own = host.addresses.iter().filter(|one| ours.contains(&one.address));
         let carried =
             own.find(|one| host.with_lower(once(one.interface.as_str())).contains(name))?;
         Some(format!("the cluster address {}", carried.address))

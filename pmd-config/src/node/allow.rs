@@ -6,7 +6,6 @@
 use std::path::{Component, Path, PathBuf};
 
 use bridge_model::text::Quoted;
-use toml::de::DeValue;
 
 use super::reader::Fields;
 use super::{Interface, Kind};
@@ -157,25 +156,8 @@ fn list<T>(
     help: &str,
     parse: impl Fn(&str) -> Option<T>,
 ) -> Option<Vec<T>> {
-    let value = section.any(key)?;
-    let items: Vec<_> = match value.get_ref() {
-        DeValue::Array(items) => items.iter().collect(),
-        _ => vec![value],
-    };
-    let mut list = Vec::new();
-    for item in items {
-        let DeValue::String(text) = item.get_ref() else {
-            section.wrong_type(key, item.span(), item.get_ref(), "text", help);
-            continue;
-        };
-        if let Some(parsed) = parse(text) {
-            list.push(parsed);
-        } else {
-            let message = format!("{}: {} is invalid", section.path(key), Quoted(text));
-            section.error(item.span(), message, help);
-        }
-    }
-    Some(list)
+    section
+        .list(key, help, |text| parse(text).ok_or_else(|| format!("{} is invalid", Quoted(text))))
 }
 
 #[cfg(test)]

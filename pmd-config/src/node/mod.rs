@@ -6,6 +6,7 @@
 //! a question for [`check`](crate::check).
 
 mod allow;
+mod cluster;
 mod definition;
 mod error;
 mod interface;
@@ -32,6 +33,7 @@ use crate::amount::Octets;
 use crate::cpu_set::CpuSet;
 
 pub use self::allow::{Allow, NotAllowed, Requester};
+pub use self::cluster::ClusterListener;
 pub use self::definition::Definition;
 pub use self::error::{NodeError, NodeErrors};
 pub use self::interface::{Interface, Kind, Mac, PciAddress, PciSelector, Role};
@@ -83,15 +85,6 @@ pub struct NodeFile {
     pub frr_run_dir: PathBuf,
     /// The interfaces in the order of the text.
     pub interfaces: Vec<Interface>,
-}
-
-/// Where other members of the cluster reach this host.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct ClusterListener {
-    /// Where it listens.
-    pub listen: SocketAddr,
-    /// What others are told, `host:port`.
-    pub advertise: String,
 }
 
 /// Which CPUs the workers run on.
@@ -226,7 +219,7 @@ fn read(source: &str, top: &Fields<'_, '_>) -> NodeFile {
     let state = path("state", NodeFile::DEFAULT_STATE);
     let mut claims = interface::Claims::default();
     let (control_socket, control_group) = read_control(top, &mut claims);
-    let cluster = read_cluster(top);
+    let cluster = cluster::read(top);
     let api = top.table("api").and_then(|api| {
         let listen = address(&api, "listen", "10.0.0.1:7443");
         api.refuse_the_rest();
@@ -267,35 +260,14 @@ fn address(section: &Fields<'_, '_>, key: &'static str, example: &str) -> Option
         section.error(section.span(), format!("{} is missing", section.path(key)), help);
         return None;
     }
-    let address = section.parsed(key, &help, |text| match text.trim().parse::<SocketAddr>() {
-        Ok(address) if address.port() != 0 => Ok(address),
-        _ => Err(format!("{} is not an address and port", Quoted(text))),
-    });
-    address.map(|at| at.value)
+    section.parsed(key, &help, socket_address).map(|at| at.value)
 }
 
-fn read_cluster(top: &Fields<'_, '_>) -> Option<ClusterListener> {
-    const HELP: &str = "write what other members connect to, such as \"gw-a.example.net:7400\"";
-    let section = top.table("cluster")?;
-    let listen = address(&section, "listen", "10.0.0.1:7400");
-    let advertise = section.parsed("advertise", HELP, |text| match text.rsplit_once(':') {
-        Some((host, port)) if !host.is_empty() && port.parse::<u16>().is_ok_and(|p| p != 0) => {
-            Ok(text.to_owned())
-        }
-        _ => Err(format!("{} is not host:port", Quoted(text))),
-    });
-    section.refuse_the_rest();
-    let listen = listen?;
-    if advertise.is_none() && listen.ip().is_unspecified() && !section.has("advertise") {
-        let message = format!("cluster.listen: other members cannot connect to {}", listen.ip());
-        section.error(
-            section.span(),
-            message,
-            format!("listen at one address, or add advertise: {HELP}"),
-        );
+fn socket_address(text: &str) -> Result<SocketAddr, String> {
+    match text.trim().parse::<SocketAddr>() {
+        Ok(address) if address.port() != 0 => Ok(address),
+        _ => Err(format!("{} is not an address and port", Quoted(text))),
     }
-    let advertise = advertise.map_or_else(|| listen.to_string(), |at| at.value);
-    Some(ClusterListener { listen, advertise })
 }
 
 fn read_metrics(
@@ -312,8 +284,9 @@ fn read_metrics(
         let is_wildcard = other.ip().is_unspecified() || listen.ip().is_unspecified();
         other.port() == listen.port() && (is_wildcard || other.ip() == listen.ip())
     };
-    for (key, other) in [("cluster", cluster.map(|cluster| cluster.listen)), ("api", api)] {
-        if other.is_some_and(collides) {
+    let cluster = cluster.map_or(&[][..], |cluster| &cluster.listen);
+    for (key, others) in [("cluster", cluster), ("api", api.as_slice())] {
+        if others.iter().copied().any(collides) {
             let message = format!("metrics.listen: {key}.listen has port {} too", listen.port());
             section.error(section.span(), message, "give the metrics a port of their own");
         }

@@ -152,6 +152,32 @@ impl<'r, 'a> Fields<'r, 'a> {
         }
     }
 
+    /// The valid ones among the texts of `key`, which is a list or a single text.
+    pub(super) fn list<T>(
+        &self,
+        key: &'static str,
+        help: &str,
+        mut parse: impl FnMut(&str) -> Result<T, String>,
+    ) -> Option<Vec<T>> {
+        let value = self.take(key)?;
+        let items: Vec<_> = match value.get_ref() {
+            DeValue::Array(items) => items.iter().collect(),
+            _ => vec![value],
+        };
+        let mut list = Vec::new();
+        for item in items {
+            let DeValue::String(text) = item.get_ref() else {
+                self.wrong_type(key, item.span(), item.get_ref(), "text", help);
+                continue;
+            };
+            match parse(text) {
+                Ok(parsed) => list.push(parsed),
+                Err(why) => self.error(item.span(), format!("{}: {why}", self.path(key)), help),
+            }
+        }
+        Some(list)
+    }
+
     /// The whole number of `key` if it lies in `range`.
     pub(super) fn number(
         &self,

@@ -66,12 +66,30 @@ fn a_host_of_a_cluster_says_where_it_is_reached() {
     let file =
         good("[cluster]\nlisten = \"10.0.0.1:7400\"\n[api]\nlisten = \"[2001:db8::1]:7443\"\n");
     let cluster = file.cluster.unwrap();
-    assert_eq!(cluster.listen, "10.0.0.1:7400".parse().unwrap());
-    assert_eq!(cluster.advertise, "10.0.0.1:7400");
+    assert_eq!(cluster.listen, ["10.0.0.1:7400".parse().unwrap()]);
+    assert_eq!(cluster.advertise, ["10.0.0.1:7400"]);
     assert_eq!(file.api, Some("[2001:db8::1]:7443".parse().unwrap()));
 
     let file = good("[cluster]\nlisten = \"0.0.0.0:7400\"\nadvertise = \"gw-a.example:7400\"\n");
-    assert_eq!(file.cluster.unwrap().advertise, "gw-a.example:7400");
+    assert_eq!(file.cluster.unwrap().advertise, ["gw-a.example:7400"]);
+}
+
+#[test]
+fn a_member_has_one_to_four_different_cluster_addresses() {
+    let file = good("cluster.listen = ['10.0.0.1:7400', '[fd00::1]:7400']");
+    assert_eq!(file.cluster.unwrap().advertise, ["10.0.0.1:7400", "[fd00::1]:7400"]);
+    let advertising = |list| format!("[cluster]\nlisten = '[::]:1'\nadvertise = [{list}]");
+    good(&advertising("'a:1', 'b:1', 'c:1', 'd:1'"));
+    refused(
+        &advertising("'a:1', 'b:1', 'c:1', 'd:1', 'e:1'"),
+        &["3:13 cluster.advertise has 5 addresses; list 1 to 4"],
+    );
+    refused("cluster.listen = []", &["1:18 cluster.listen has 0 addresses; list 1 to 4"]);
+    let help = "write what other members connect to, such as \"gw-a.example.net:7400\"";
+    refused(
+        &advertising("'a:1', 'a:1'"),
+        &[&format!("3:21 cluster.advertise: \"a:1\" is listed twice; {help}")],
+    );
 }
 
 #[test]

@@ -57,6 +57,10 @@ impl From<&Action> for Wire {
                 },
             }),
             Action::Amend(member) => Self::Amend(cluster::Amend { member: Some(member.into()) }),
+            Action::Advertise { member, further } => Self::Advertise(cluster::FurtherAddresses {
+                id: member.0,
+                addresses: further.clone(),
+            }),
             Action::Expel(id) => Self::Expel(cluster::Expel { id: id.0 }),
             Action::RewindClock => Self::RewindClock(cluster::Blank {}),
             Action::Mint(token) => Self::Mint(cluster::Mint { token: Some(token.into()) }),
@@ -133,6 +137,9 @@ fn action(path: &str, version: u32, wire: &Wire) -> Read<Action> {
             supported: LogVersion::from_wire(wire.supported_log_version),
         },
         Wire::Amend(wire) => Action::Amend(the_member("amend.member", wire.member.as_ref())?),
+        Wire::Advertise(wire) => {
+            Action::Advertise { member: NodeId(wire.id), further: wire.addresses.clone() }
+        }
         Wire::Expel(wire) => Action::Expel(NodeId(wire.id)),
         Wire::RewindClock(_) => Action::RewindClock,
         Wire::Mint(wire) => {

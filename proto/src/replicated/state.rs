@@ -66,6 +66,7 @@ impl From<&Replicated> for cluster::State {
             requests: state.requests.iter().map(Into::into).collect(),
             trial: state.trial.as_ref().map(trial),
             members: state.members.iter().map(Into::into).collect(),
+            further_addresses: state.further_addresses.iter().map(addresses_to_wire).collect(),
             expelled: state.members.expelled().map(|id| id.0).collect(),
             tokens: state.tokens.iter().map(Into::into).collect(),
             confirmed: state.confirmed.map_or(0, |revision| revision.0),
@@ -76,6 +77,14 @@ impl From<&Replicated> for cluster::State {
             drill_index: state.drill.as_ref().map_or(0, |drill| drill.index),
         }
     }
+}
+
+fn addresses_to_wire((id, further): (&NodeId, &Vec<String>)) -> cluster::FurtherAddresses {
+    cluster::FurtherAddresses { id: id.0, addresses: further.clone() }
+}
+
+fn addresses(wire: &cluster::FurtherAddresses) -> (NodeId, Vec<String>) {
+    (NodeId(wire.id), wire.addresses.clone())
 }
 
 fn drained_to_wire((id, drain): (&NodeId, &Drain)) -> cluster::Drained {
@@ -154,6 +163,7 @@ pub fn state(path: &str, message: &cluster::State) -> Read<Replicated> {
         trial: message.trial.as_ref().map(trial),
         confirmed: Some(Revision(message.confirmed)).filter(|revision| revision.0 > 0),
         members: Members::new(members, expelled),
+        further_addresses: message.further_addresses.iter().map(addresses).collect(),
         tokens: Tokens::new(each(&at("tokens"), &message.tokens, token)?),
         assignments: match &message.rights {
             None => None,

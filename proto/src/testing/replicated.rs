@@ -207,6 +207,7 @@ fn action() -> BoxedStrategy<Action> {
         1 => (member(), digest(), log_version())
             .prop_map(|(member, token, supported)| Action::Admit { member, token, supported }),
         1 => member().prop_map(Action::Amend),
+        1 => (id(), vec(text(), 0..3)).prop_map(|(member, further)| Action::Advertise { member, further }),
         1 => id().prop_map(Action::Expel),
         1 => Just(Action::RewindClock),
         1 => token().prop_map(Action::Mint),
@@ -294,33 +295,34 @@ pub(crate) fn state() -> BoxedStrategy<Replicated> {
         .prop_map(|(member, gateway, index)| Drill { member, gateway, index });
     let aside = (btree_map(id(), drain, 0..3), option::of(drill), authorities());
     let rest = (trial, confirmed, option::of(rights()), aside, log_version());
-    (cluster, site, (time(), any::<u64>()), vec(remembered(), 0..3), rest)
-        .prop_map(
-            |((cluster, members, expelled, tokens), site, (clock, rewound), requests, rest)| {
-                let (trial, confirmed, rights, (drained, drill, authorities), log_version) = rest;
-                let (topology, created, changed, history, forgotten) = site;
-                let stamp = Stamp { created, changed };
-                let stamps = topology.objects().map(|object| (object, stamp)).collect();
-                Replicated {
-                    cluster: ClusterId(cluster),
-                    clock,
-                    rewound,
-                    revision: changed,
-                    topology: Arc::new(topology),
-                    stamps,
-                    history: History::new(history.into_iter().map(Arc::new), forgotten),
-                    requests: Requests::new(requests),
-                    trial: trial.map(|(revision, deadline)| Trial { revision, deadline }),
-                    confirmed,
-                    members: Members::new(members, expelled),
-                    tokens: Tokens::new(tokens),
-                    assignments: rights.map(Arc::new),
-                    drained,
-                    drill,
-                    authorities: Arc::new(authorities),
-                    log_version,
-                }
-            },
-        )
+    let further = vec((id(), vec(text(), 1..3)), 0..3);
+    (cluster, further, site, (time(), any::<u64>()), vec(remembered(), 0..3), rest)
+        .prop_map(|(cluster, further, site, (clock, rewound), requests, rest)| {
+            let (cluster, members, expelled, tokens) = cluster;
+            let (trial, confirmed, rights, (drained, drill, authorities), log_version) = rest;
+            let (topology, created, changed, history, forgotten) = site;
+            let stamp = Stamp { created, changed };
+            let stamps = topology.objects().map(|object| (object, stamp)).collect();
+            Replicated {
+                cluster: ClusterId(cluster),
+                clock,
+                rewound,
+                further_addresses: further.into_iter().collect(),
+                revision: changed,
+                topology: Arc::new(topology),
+                stamps,
+                history: History::new(history.into_iter().map(Arc::new), forgotten),
+                requests: Requests::new(requests),
+                trial: trial.map(|(revision, deadline)| Trial { revision, deadline }),
+                confirmed,
+                members: Members::new(members, expelled),
+                tokens: Tokens::new(tokens),
+                assignments: rights.map(Arc::new),
+                drained,
+                drill,
+                authorities: Arc::new(authorities),
+                log_version,
+            }
+        })
         .boxed()
 }

@@ -130,7 +130,7 @@ fn cells(member: &ClusterMember, here: &str, wide: bool) -> Vec<String> {
     ];
     if wide {
         cells.extend([
-            member.address.clone(),
+            [std::slice::from_ref(&member.address), &member.further_addresses].concat().join(","),
             member.id.clone(),
             member.matched_index.map_or_else(String::new, |index| index.to_string()),
             member.announced_macs.to_string(),

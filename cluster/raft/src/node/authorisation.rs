@@ -61,6 +61,10 @@ fn may_propose(from: NodeId, role: Option<MemberRole>, action: &Action) -> bool 
         Action::Revert { expired, .. } => !expired,
         Action::Begin(id) => *id == from,
         Action::Amend(member) => member.id == from,
+        // The member that admits a host registers its addresses.
+        Action::Advertise { member, .. } => {
+            *member == from || role.is_some_and(MemberRole::may_vote)
+        }
         Action::Rotate(step) => match **step {
             RotationStep::Done { member, .. } => member == from,
             _ => role.is_some_and(MemberRole::may_vote),

@@ -166,6 +166,7 @@ impl View<'_> {
             voter: self.status.voters.contains(&member.id),
             leader: self.status.leader == Some(member.id),
             address: member.address.clone(),
+            further_addresses: self.state.further_addresses_of(member.id).to_vec(),
             matched_index: match self.status.matched.get(&member.id) {
                 Some(index) => Some(*index),
                 None => Some(self.status.last_index).filter(|_| leads && is_self),

@@ -29,7 +29,7 @@ impl Cluster {
         renew_server(&self.shared, address)?;
         let paths = KeyDirectory::new(self.shared.directory.tls()).server_paths();
         if !paths.certificate.exists() {
-            let precondition = if self.options().listen.is_none() {
+            let precondition = if self.options().listen.is_empty() {
                 ". Before `init` or `join`, add the section `[cluster]` with `listen = \"ADDRESS:7400\"` \
                  to the node file; that step does need a restart of sluiced"
             } else {
@@ -127,7 +127,7 @@ fn unusable(why: &dyn ToString) -> Failure {
 
 /// What clients may call this host.
 fn api_names(options: &Options, address: SocketAddr) -> Vec<String> {
-    let advertised = options.advertise.as_deref().and_then(|text| text.rsplit_once(':'));
+    let advertised = options.advertise.iter().filter_map(|text| text.rsplit_once(':'));
     let advertised =
         advertised.map(|(host, _)| host.trim_matches(['[', ']'].as_slice()).to_owned());
     let mut names = vec![options.name.to_string(), "localhost".to_owned()];

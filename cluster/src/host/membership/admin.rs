@@ -166,10 +166,9 @@ async fn mint(shared: &Shared, author: Author, token: Token) -> Result<(), Failu
 /// Where a host that joins can ask: this member first, then others that can admit.
 fn join_addresses(shared: &Shared, state: &Replicated) -> Vec<String> {
     let me = shared.identity().map_or(NodeId(0), |identity| identity.node);
-    let mut addresses: Vec<String> = shared.address().into_iter().collect();
-    let holders = others(state, me)
-        .filter(|member| member.role != MemberRole::Host && !member.address.is_empty());
-    addresses.extend(holders.map(|member| member.address.clone()));
+    let mut addresses = shared.addresses();
+    let holders = others(state, me).filter(|member| member.role != MemberRole::Host);
+    addresses.extend(holders.flat_map(|member| state.addresses_of(member)).cloned());
     addresses.truncate(ADDRESS_LIMIT);
     addresses
 }

@@ -29,6 +29,7 @@ use tokio::sync::Semaphore;
 use tonic::{Request, Response, Status};
 
 use super::admin::MAX_JOIN_LIFETIME;
+use super::registration;
 use crate::host::directory::KeysLock;
 use crate::host::failures::{blocking, elsewhere, not_initialised, token_invalid};
 use crate::host::keys::{Handed, Trust};
@@ -103,6 +104,15 @@ impl Admission {
             Some(member) => member,
             None => self.redeem(&node, &state, &secret, candidate, supported).await?,
         };
+        if !request.further_addresses.is_empty() {
+            // The host registers them too, but only after the leader has reached it, which may need one of them.
+            let further = request.further_addresses.clone();
+            let action = Action::Advertise { member: admitted.id, further };
+            if let Err(error) = node.propose(action, registration::author(&self.shared), None).await
+            {
+                tracing::warn!(member = %admitted.name, %error, "only the first cluster address of the new member is in use");
+            }
+        }
         let certificate = sign(&trust, &state, &request, me.cluster, admitted.id).await?;
         let directory = self.shared.directory.clone();
         blocking(move || respond(&directory.lock_keys()?, &state, &admitted, certificate)).await
@@ -164,13 +174,8 @@ fn candidate(request: &cluster::JoinRequest, certificate: &[u8]) -> Result<Membe
         Failure::from(BadField { field: field.to_owned(), description })
     };
     let name: Name = request.name.parse().map_err(|error| bad("name", format!("{error}")))?;
-    let address = &request.address;
-    let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
-    let port = port.and_then(|(_, port)| port.parse::<u16>().ok()).filter(|port| *port != 0);
-    if port.is_none()
-        || address.len() > ADDRESS_LIMIT
-        || !address.bytes().all(|octet| octet.is_ascii_graphic())
-    {
+    let mut addresses = std::iter::once(&request.address).chain(&request.further_addresses);
+    if let Some(address) = addresses.find(|address| !is_host_and_port(address)) {
         let why = format!(
             "{} is not an address that members can reach: expected host:port",
             Quoted(address)
@@ -182,11 +187,18 @@ fn candidate(request: &cluster::JoinRequest, certificate: &[u8]) -> Result<Membe
         id: NodeId(0),
         name,
         role: MemberRole::Host,
-        address: address.clone(),
+        address: request.address.clone(),
         key,
         joined: WallTime(0),
         incarnation: 0,
     })
+}
+
+fn is_host_and_port(address: &str) -> bool {
+    let port = address.rsplit_once(':').filter(|(host, _)| !host.is_empty());
+    port.is_some_and(|(_, port)| port.parse::<u16>().is_ok_and(|port| port != 0))
+        && address.len() <= ADDRESS_LIMIT
+        && address.bytes().all(|octet| octet.is_ascii_graphic())
 }
 
 /// The member that a host is already, because the answer to its first request was lost: it has the token

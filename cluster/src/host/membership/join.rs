@@ -77,6 +77,7 @@ pub(crate) async fn join(
         secret: token.secret.text().to_string(),
         name: shared.options.name.to_string(),
         address,
+        further_addresses: shared.addresses().into_iter().skip(1).collect(),
         csr: csr.into(),
         log_version: proto::replicated::VERSION,
     };
@@ -278,7 +279,7 @@ async fn arrived(
         response.notes.push(format!(
             "this host is a member, but no other member has reached it at {} within {} s: can they \
              reach that address (cluster.advertise), and is the port open?",
-            shared.address().unwrap_or_default(),
+            shared.addresses().join(" or "),
             CATCH_UP_LIMIT.as_secs()
         ));
         return Ok(response);

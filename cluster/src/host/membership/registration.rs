@@ -15,6 +15,9 @@ use crate::host::state::Shared;
 /// The pause after the first attempt that failed, and the longest.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(200), Duration::from_secs(2));
 
+/// The pause between two proposals of the further addresses.
+const ADVERTISE_PAUSE: Duration = Duration::from_secs(5);
+
 /// Shows each state of the node, for as long as it runs.
 pub(crate) async fn show(shared: Arc<Shared>, node: Node, me: Identity) {
     let mut states = node.follow_places();
@@ -56,6 +59,25 @@ pub(crate) async fn settle(shared: Arc<Shared>, node: Node, me: Identity) {
         Err(failure) => {
             tracing::error!(error = %failure, "this host cannot announce the MACs that it learns");
         }
+    }
+}
+
+/// Keeps this member's further addresses in the log. They are refused while a member runs an older release.
+pub(crate) async fn advertise(shared: Arc<Shared>, node: Node, me: Identity) {
+    let further: Vec<_> = shared.addresses().into_iter().skip(1).collect();
+    let differs = |state: &Arc<Replicated>| {
+        state.members.get(me.node).is_some_and(|member| !member.address.is_empty())
+            && state.further_addresses_of(me.node) != further
+    };
+    let (mut states, mut has_warned) = (node.follow(), false);
+    while states.wait_for(differs).await.is_ok() {
+        let action = Action::Advertise { member: me.node, further: further.clone() };
+        if let Err(error) = persist(&node, action, author(&shared)).await
+            && !std::mem::replace(&mut has_warned, true)
+        {
+            tracing::warn!(%error, "members use only the first cluster address of this host for now; retrying");
+        }
+        tokio::time::sleep(ADVERTISE_PAUSE).await;
     }
 }
 

@@ -1,13 +1,15 @@
 //! The listener for members: mutual TLS, the services for members, and the one for hosts that join.
 
+use std::io::ErrorKind;
 use std::net::SocketAddr;
 use std::sync::Arc;
 
 use cluster_security::accept::Refusals;
 use cluster_security::tls;
+use nix::sys::socket::{setsockopt, sockopt};
 use proto::cluster::admission_server::AdmissionServer;
 use proto::cluster::relay_server::RelayServer;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tonic::service::Routes;
 use tonic::service::interceptor::InterceptedService;
 
@@ -26,6 +28,7 @@ const ADMISSION_LIMIT: usize = 16 * 1024;
 /// An open listener. It is closed when dropped.
 #[derive(Debug)]
 pub(crate) struct Listener {
+    address: SocketAddr,
     socket: std::net::TcpListener,
     refusals: Arc<Refusals>,
     serving: Serving,
@@ -39,11 +42,18 @@ impl Listener {
         address: SocketAddr,
     ) -> Result<Self, StartError> {
         let failed = |error: std::io::Error| StartError::Listen { address, why: error.to_string() };
-        let socket = TcpListener::bind(address).await.and_then(TcpListener::into_std);
-        let socket = socket.map_err(failed)?;
+        let has_others = shared.options.listen.len() > 1;
+        let socket = match TcpListener::bind(address).await {
+            Err(error) if error.kind() == ErrorKind::AddrNotAvailable && has_others => {
+                tracing::warn!(%address, "no interface has this cluster address; it will be used once one does");
+                bind_in_advance(address)
+            }
+            bound => bound,
+        };
+        let socket = socket.and_then(TcpListener::into_std).map_err(failed)?;
         let refusals = Arc::new(Refusals::default());
         let serving = serve(shared, trust, &socket, refusals.clone()).map_err(failed)?;
-        Ok(Self { socket, refusals, serving })
+        Ok(Self { address, socket, refusals, serving })
     }
 
     /// Goes on with other keys; connections that were made with the old ones end.
@@ -52,12 +62,22 @@ impl Listener {
         shared: &Arc<Shared>,
         trust: &Arc<Trust>,
     ) -> Result<(), StartError> {
-        let address = shared.options.listen.unwrap_or_else(|| ([0; 4], 0).into());
+        let address = self.address;
         let serving = serve(shared, trust, &self.socket, self.refusals.clone())
             .map_err(|error| StartError::Listen { address, why: error.to_string() })?;
         drop(std::mem::replace(&mut self.serving, serving));
         Ok(())
     }
+}
+
+/// Listens at an address that the host lacks for now, as it may after a boot with a dead switch.
+fn bind_in_advance(address: SocketAddr) -> std::io::Result<TcpListener> {
+    const BACKLOG: u32 = 1024;
+    let socket = if address.is_ipv4() { TcpSocket::new_v4() } else { TcpSocket::new_v6() }?;
+    socket.set_reuseaddr(true)?;
+    setsockopt(&socket, sockopt::IpFreebind, &true)?;
+    socket.bind(address)?;
+    socket.listen(BACKLOG)
 }
 
 fn serve(

@@ -23,6 +23,7 @@ use crate::host::membership::registration;
 use crate::host::order::Order;
 use crate::host::state::Shared;
 use crate::host::{StartError, coordinator, drained};
+use crate::transport::addresses::AddressBook;
 
 /// The first pause before a store is opened again, and the longest.
 const PAUSES: (Duration, Duration) = (Duration::from_millis(500), Duration::from_secs(10));
@@ -85,7 +86,7 @@ pub(crate) fn run(
         let mut supervisor = Supervisor {
             shared: shared.clone(),
             transport,
-            listener: None,
+            listeners: Vec::new(),
             orders,
             member_tasks: JoinSet::new(),
         };
@@ -115,7 +116,7 @@ pub(crate) fn run(
 struct Supervisor {
     shared: Arc<Shared>,
     transport: Arc<Switchable>,
-    listener: Option<Listener>,
+    listeners: Vec<Listener>,
     orders: mpsc::Receiver<Order>,
     /// What fail-over needs. These outlive a node whose store fails, and end when the host becomes another member.
     member_tasks: JoinSet<()>,
@@ -145,17 +146,20 @@ impl Supervisor {
 
     /// Takes the keys into use, if there are any.
     async fn equip(&mut self) -> Result<(), StartError> {
-        let trust = Trust::load(&self.shared.directory.tls(), &self.shared.options.wall)?;
+        let book = AddressBook::new(self.shared.follow());
+        let trust = Trust::load(&self.shared.directory.tls(), &self.shared.options.wall, book)?;
         let trust = trust.map(Arc::new);
         self.transport.set(trust.as_ref().map(|trust| trust.transport()));
         self.shared.set_trust(trust.clone());
-        let (Some(trust), Some(address)) = (trust, self.shared.options.listen) else {
-            self.listener = None;
+        let Some(trust) = trust else {
+            self.listeners.clear();
             return Ok(());
         };
-        match &mut self.listener {
-            Some(listener) => listener.replace(&self.shared, &trust)?,
-            none => *none = Some(Listener::open(&self.shared, &trust, address).await?),
+        for (index, address) in self.shared.options.listen.iter().enumerate() {
+            match self.listeners.get_mut(index) {
+                Some(listener) => listener.replace(&self.shared, &trust)?,
+                None => self.listeners.push(Listener::open(&self.shared, &trust, *address).await?),
+            }
         }
         Ok(())
     }
@@ -301,6 +305,7 @@ impl Supervisor {
         let mut tasks = JoinSet::new();
         tasks.spawn(registration::show(self.shared.clone(), node.clone(), identity));
         tasks.spawn(registration::settle(self.shared.clone(), node.clone(), identity));
+        tasks.spawn(registration::advertise(self.shared.clone(), node.clone(), identity));
         tasks.spawn(renewal::run(self.shared.clone(), identity, transport.clone()));
         tasks.spawn(rotation::run(self.shared.clone(), identity, transport));
         tasks.spawn(drained::run(node.clone(), identity, self.shared.leases.get().cloned()));

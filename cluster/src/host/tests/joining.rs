@@ -77,7 +77,7 @@ async fn whoever_answers_for_the_cluster_must_be_of_it() {
 
     let request = v1::JoinClusterRequest {
         token,
-        address: other.options.listen.unwrap().to_string(),
+        address: other.options.listen[0].to_string(),
         discard_site: false,
     };
     let refused = b.it().join(request).await.unwrap_err();
@@ -111,7 +111,7 @@ async fn an_admission_is_repeated_for_who_has_the_token_of_it_and_for_nobody_els
     let token = JoinToken::from_text(&a.token(v1::MemberRole::Gateway).await.unwrap()).unwrap();
     let other = JoinToken::from_text(&a.token(v1::MemberRole::Gateway).await.unwrap()).unwrap();
     let config = tls::joiner(token.ca).unwrap();
-    let address = a.options.listen.unwrap().to_string();
+    let address = a.options.listen[0].to_string();
     let mut client = AdmissionClient::new(client::channel(&address, config).unwrap());
     let request = JoinRequest {
         secret: token.secret.text().to_string(),
@@ -193,7 +193,7 @@ async fn a_host_that_joined_is_still_a_member_after_a_restart() {
 
 #[tokio::test(flavor = "multi_thread")]
 async fn without_an_address_nobody_can_join_and_no_token_is_made() {
-    let alone = Host::with("gw-a", |options| options.listen = None).await;
+    let alone = Host::with("gw-a", |options| options.listen.clear()).await;
     alone.settled().await;
 
     let init = alone.it().init().await.unwrap_err();

@@ -39,10 +39,10 @@ pub(super) async fn member(of: &Host, role: v1::MemberRole, label: &str) -> Host
 /// What `to` says to a message under `identity`, with the keys in `tls`.
 async fn said(tls: &Path, identity: MemberIdentity, to: &Host) -> Option<peer_response::Message> {
     let wall = to.options.wall.clone();
-    let transport = Trust::load(tls, &wall).unwrap().unwrap().transport();
+    let transport = Trust::load(tls, &wall, AddressBook::empty()).unwrap().unwrap().transport();
     let callee = Callee {
         node: to.it().status().node,
-        address: to.options.listen.unwrap().to_string(),
+        address: to.options.listen[0].to_string(),
         lane: Lane::Bulk,
     };
     let request = cluster::PeerRequest {

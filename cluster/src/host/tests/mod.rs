@@ -1,5 +1,6 @@
 //! Clusters of several hosts in one process, over TCP and TLS on the loopback.
 
+mod addresses;
 mod clients;
 mod clocks;
 mod expiry;
@@ -28,6 +29,7 @@ use proto::failure::Failure;
 use proto::v1::{self, create_token_request::Purpose};
 
 use super::{Cluster, Options};
+use crate::transport::addresses::AddressBook;
 
 /// How long anything may take on a machine that has a lot else to do.
 const PATIENCE: Duration = Duration::from_secs(40);
@@ -79,8 +81,8 @@ fn options(label: &str, role: MemberRole, directory: &Path, clock: &Clock) -> Op
         role,
         version: format!("test-{label}"),
         directory: directory.to_owned(),
-        listen: Some(free_address()),
-        advertise: None,
+        listen: vec![free_address()],
+        advertise: Vec::new(),
         first_site: Arc::default(),
         wall: Arc::new(move || clock.now()),
         seed: 7,
@@ -116,7 +118,7 @@ impl Host {
     /// As by a crash: nothing is said to anybody.
     async fn kill(&mut self) {
         self.cluster = None;
-        let address = self.options.listen.unwrap();
+        let address = self.options.listen[0];
         until("the address is free", || TcpListener::bind(address).is_ok()).await;
     }
 

@@ -67,7 +67,7 @@ async fn call(
     to: &Host,
     message: peer_request::Message,
 ) -> Result<cluster::PeerResponse, CallError> {
-    let (node, address) = (to.it().status().node, to.options.listen.unwrap().to_string());
+    let (node, address) = (to.it().status().node, to.options.listen[0].to_string());
     let request = cluster::PeerRequest {
         cluster_id: to.it().state().cluster.0.to_vec().into(),
         from: from.0,
@@ -82,7 +82,7 @@ fn copy_of(host: &Host, into: &Path) -> Arc<dyn Transport> {
     for file in file_names(host) {
         std::fs::copy(files(host).path().join(&file), into.join(file)).unwrap();
     }
-    Trust::load(into, &host.options.wall).unwrap().unwrap().transport()
+    Trust::load(into, &host.options.wall, AddressBook::empty()).unwrap().unwrap().transport()
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -268,7 +268,10 @@ async fn new_keys_go_to_listed_voters_only_and_an_old_certificate_ends_on_an_ope
     let request = keys.member_key().unwrap().signing_request().unwrap();
     let own = old_ca.issue_member(&request, identity, a.clock.now()).unwrap();
     keys.save_member(&own, old_ca.certificate()).unwrap();
-    let as_unlisted = Trust::load(unlisted.path(), &a.options.wall).unwrap().unwrap().transport();
+    let as_unlisted = Trust::load(unlisted.path(), &a.options.wall, AddressBook::empty())
+        .unwrap()
+        .unwrap()
+        .transport();
     let as_listed = b.it().shared.trust().unwrap().transport();
     for (transport, from) in [(as_listed, host), (as_unlisted, identity.node)] {
         let step = Some(admin_request::Step::NewCaKeys(cluster::Blank {}));

@@ -13,7 +13,7 @@ use super::*;
 async fn a_host_alone_takes_its_site_file_into_a_cluster_of_one_and_keeps_it() {
     let mut host = Host::with("gw-a", |options| {
         options.first_site = site_with("web");
-        options.listen = None;
+        options.listen.clear();
     })
     .await;
     host.settled().await;
@@ -34,7 +34,7 @@ async fn a_second_process_on_the_same_store_is_told_so_and_takes_over_when_the_f
     let first = Host::new("gw-a").await;
     first.settled().await;
     let mut options = first.options.clone();
-    options.listen = None;
+    options.listen.clear();
 
     let second = Cluster::start(options).await.unwrap();
 
@@ -56,7 +56,7 @@ async fn a_store_that_is_in_the_way_is_tried_until_it_is_not() {
     std::fs::write(directory.path().join("store"), b"in the way").unwrap();
     let clock = Clock::default();
     let mut options = options("gw-a", MemberRole::Gateway, directory.path(), &clock);
-    options.listen = None;
+    options.listen.clear();
 
     let host = Cluster::start(options).await.unwrap();
 
@@ -78,7 +78,7 @@ async fn a_first_start_that_ended_before_the_cluster_was_founded_is_taken_up_aga
     Store::open(&path, Execution::Inline).unwrap().set_identity(identity).unwrap();
     let clock = Clock::default();
     let mut options = options("gw-a", MemberRole::Gateway, directory.path(), &clock);
-    options.listen = None;
+    options.listen.clear();
 
     let host = Cluster::start(options).await.unwrap();
 
@@ -128,7 +128,7 @@ async fn a_full_disk_refuses_changes_then_stops_the_store_and_is_over_when_there
     let disk = Disk::mount();
     let clock = Clock::default();
     let mut options = options("gw-a", MemberRole::Gateway, disk.0.path(), &clock);
-    options.listen = None;
+    options.listen.clear();
     let host = Cluster::start(options).await.unwrap();
     until("a leader", || host.status().leader.is_some()).await;
     add(&host, "before").await.unwrap();

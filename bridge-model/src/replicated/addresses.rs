@@ -1,0 +1,33 @@
+//! Members with several cluster addresses.
+//!
+//! The first address is in the member list, where every release reads it. The further ones need log version 3, so
+//! they have a command of their own, which can wait for an upgrade without holding up a join or a restart.
+
+use super::{Member, NodeId, Refusal, Replicated};
+
+/// The most cluster addresses of one member.
+pub const MAX_ADDRESSES: usize = 4;
+
+impl Replicated {
+    /// The addresses of a member after its first.
+    pub fn further_addresses_of(&self, member: NodeId) -> &[String] {
+        self.further_addresses.get(&member).map_or(&[], Vec::as_slice)
+    }
+
+    /// All addresses of a member; none if it cannot be reached.
+    pub fn addresses_of<'a>(&'a self, member: &'a Member) -> impl Iterator<Item = &'a String> {
+        let first = Some(&member.address).filter(|address| !address.is_empty());
+        first.into_iter().chain(self.further_addresses_of(member.id))
+    }
+
+    pub(super) fn advertise(&mut self, member: NodeId, further: &[String]) -> Result<(), Refusal> {
+        self.members.get(member).ok_or(Refusal::NoSuchMember(member))?;
+        if further.is_empty() {
+            self.further_addresses.remove(&member);
+        } else {
+            let further = further.iter().take(MAX_ADDRESSES - 1).cloned().collect();
+            self.further_addresses.insert(member, further);
+        }
+        Ok(())
+    }
+}

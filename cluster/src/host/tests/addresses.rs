@@ -1,0 +1,53 @@
+//! Members with several cluster addresses.
+
+use bridge_model::replicated::LogVersion;
+
+use super::keys::member;
+use super::*;
+
+/// A host whose first address accepts connections and never answers, while the listener lives.
+async fn half_silent(label: &str) -> (Host, TcpListener) {
+    let silent = TcpListener::bind("127.0.0.1:0").unwrap();
+    let host = Host::with(label, |options| {
+        let addresses = [silent.local_addr().unwrap(), options.listen[0]];
+        options.advertise = addresses.map(|address| address.to_string()).into();
+    })
+    .await;
+    host.settled().await;
+    (host, silent)
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_cluster_forms_and_works_while_every_first_address_is_silent() {
+    let ((a, _silent_a), (b, _silent_b)) = (half_silent("gw-a").await, half_silent("gw-b").await);
+    a.it().init().await.unwrap();
+
+    b.join(&a.token(v1::MemberRole::Gateway).await.unwrap()).await.unwrap();
+    add(b.it(), "web").await.unwrap();
+
+    until("the change and the reports", || {
+        [&a, &b].iter().all(|host| has(&host.it().state(), "web") && host.it().reports().len() == 1)
+    })
+    .await;
+    a.it().remove(author(), &name("gw-b")).await.unwrap();
+    assert_eq!(a.it().read().await.unwrap().further_addresses.len(), 1);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_restart_adds_and_removes_addresses_and_only_a_second_one_raises_the_log_version() {
+    let a = founder().await;
+    let mut b = member(&a, v1::MemberRole::Host, "node-b").await;
+    b.settled().await;
+    assert_eq!(a.it().state().log_version, LogVersion::V1);
+    let (id, first) = (b.it().status().node, b.options.listen[0]);
+
+    for listen in [vec![first, free_address()], vec![first]] {
+        let further: Vec<_> = listen[1..].iter().map(ToString::to_string).collect();
+        b.it().stop().await;
+        b.options.listen = listen;
+        b.restart().await;
+
+        until("the addresses", || a.it().state().further_addresses_of(id) == further).await;
+        assert_eq!(a.it().state().log_version, LogVersion::V3);
+    }
+}
