@@ -20,8 +20,8 @@ NEXTEST_VERSION=0.9.143
 BUILD_PACKAGES=(libdpdk-dev libpcap-dev pkg-config gcc libc6-dev clang libclang-dev)
 # The lab: namespaces, ping, and the Python of its driver.
 LAB_PACKAGES=(iproute2 iputils-ping python3)
-# The judges of the end-to-end tests.
-JUDGE_PACKAGES=(tshark python3-scapy curl openssl python3-grpcio python3-protobuf)
+# The judges of the end-to-end tests, and the library that gives a daemon a wrong clock.
+JUDGE_PACKAGES=(tshark python3-scapy curl openssl python3-grpcio python3-protobuf libfaketime)
 # Foreign peers. The lab starts their programs itself, in namespaces of its own.
 PEER_PACKAGES=(openvswitch-switch frr iputils-arping dpdk-dev)
 # What the gateway is measured beside. The DPDK variant of Open vSwitch does not replace the other one.

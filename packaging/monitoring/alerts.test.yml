@@ -134,6 +134,22 @@ tests:
         eval_time: 15m
         exp_samples: []
 
+  - name: a wrong clock is one alert, however many members see it
+    interval: 1m
+    input_series:
+      - series: 'sluice_cluster_member_clock_skew_seconds{job="sluice", instance="a", host="gw-a", member="w1"}'
+        values: 3600x9 5x5
+      - series: 'sluice_cluster_member_clock_skew_seconds{job="sluice", instance="b", host="gw-b", member="w1"}'
+        values: 3600x9 5x5
+    promql_expr_test:
+      - expr: *firing
+        eval_time: 6m
+        exp_samples:
+          - {labels: '{alertname="SluiceClockSkew"}', value: 1}
+      - expr: *firing
+        eval_time: 12m
+        exp_samples: []
+
   - name: a certificate expires after two hours
     interval: 1m
     input_series:

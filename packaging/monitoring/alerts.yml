@@ -81,7 +81,7 @@ groups:
             sluice history
 
       - alert: SluiceClockSkew
-        expr: max by (job, member) (sluice_cluster_member_clock_skew_seconds) > 5
+        expr: max without (instance, host) (sluice_cluster_member_clock_skew_seconds) > 5
         for: 5m
         labels: {severity: warning}
         annotations:

@@ -37,6 +37,7 @@ class Gateway:
         self.daemon = None
         self.cpu = cpu
         self.address = address
+        self.further_addresses = []
         self.write_node_file(interfaces)
 
     def path(self, name):
@@ -59,7 +60,8 @@ class Gateway:
             lines += [f'cores = "{available[self.cpu % len(available)]}"']
         lines += ["[control]", f'socket = "{self.socket}"']
         if self.address is not None:
-            lines += ["[cluster]", f'listen = "{self.address}:{PEERS}"']
+            listen = [f"{address}:{PEERS}" for address in (self.address, *self.further_addresses)]
+            lines += ["[cluster]", f"listen = {json.dumps(listen if self.further_addresses else listen[0])}"]
             lines += ["[api]", f'listen = "{self.address}:{API}"']
         for interface, settings in interfaces.items():
             lines += [f"[interfaces.{interface}]"]

@@ -21,7 +21,8 @@ PEERS, API = 7400, 7443  # ports of the members' listener and of the API
 class Management:
     """The namespace with the bridge, and the hosts on it."""
 
-    def __init__(self, lab, name="mgmt"):
+    def __init__(self, lab, name="mgmt", network=NETWORK, device=DEVICE):
+        self.network, self.device = network, device
         self.lab = lab
         self.space = lab.namespace(name)
         self.addresses = {}
@@ -34,10 +35,10 @@ class Management:
 
     def attach(self, name, number, namespace):
         """Lays the cable of a host; returns its address."""
-        address = self.addresses[name] = f"{NETWORK}.{number}"
+        address = self.addresses[name] = f"{self.network}.{number}"
         self._hosts[name] = namespace
-        self.lab.veth((namespace, DEVICE), (self.space, name))
-        run("ip", "-n", namespace, "address", "add", f"{address}/24", "dev", DEVICE)
+        self.lab.veth((namespace, self.device), (self.space, name))
+        run("ip", "-n", namespace, "address", "add", f"{address}/24", "dev", self.device)
         self.heal(name)
         return address
 
@@ -68,11 +69,11 @@ class Management:
         if self._introduced == len(self._hosts):
             return
         self._introduced = len(self._hosts)
-        macs = {name: device_mac(space, DEVICE) for name, space in self._hosts.items()}
+        macs = {name: device_mac(space, self.device) for name, space in self._hosts.items()}
         for name, space in self._hosts.items():
             for other in macs.keys() - {name}:
                 run("ip", "-n", space, "neighbour", "replace", self.addresses[other], "lladdr", macs[other],
-                    "nud", "permanent", "dev", DEVICE)
+                    "nud", "permanent", "dev", self.device)
 
     def heal(self, name):
         """Undoes `cut`, `mute`, `deafen` and `delay`."""
@@ -89,7 +90,7 @@ class Management:
         still, and datagrams pass."""
         for namespace in self._hosts.values():
             run("ip", "-n", namespace, "rule", "add" if held else "del", "pref", 1, "ipproto", "tcp",
-                "to", f"{NETWORK}.0/24", "blackhole")
+                "to", f"{self.network}.0/24", "blackhole")
 
 
 class _SlowCable:

@@ -15,6 +15,7 @@ from ..netns import LabError, stay_in_memory
 from ..report import Report
 from . import (aggregation, badinput, cluster, cluster_access, cluster_links, cluster_macs, cluster_reuse, cluster_trouble, crash,
                disk_faults, disk_reverted,
+               cluster_clocks, cluster_networks,
                guide, interfaces, lengths, loops, members, overlay_bfd, overlay_foreign, overlay_matrix, overlay_moves,
                overlay_mtu, overlay_refused, overlay_transfer, overlay_trunks, overlay_underlay,
                overlay_wire, redundancy_bundled, redundancy_dpdk, redundancy_guard, redundancy_hostile, redundancy_joined,
@@ -26,6 +27,7 @@ PARTS = {module.__name__.rpartition(".")[2]: module for module in (
     tags, reserved, loops, aggregation, taps, lengths, scale, badinput, crash, overlay_wire, overlay_refused,
     overlay_moves, overlay_foreign, overlay_mtu, overlay_underlay, overlay_bfd, overlay_trunks,
     overlay_transfer, overlay_matrix, members, cluster, cluster_macs, cluster_reuse, cluster_trouble, cluster_access, guide,
+    cluster_clocks, cluster_networks,
     cluster_links, redundancy_lease, redundancy_many, redundancy_mlag, redundancy_bundled, redundancy_ring, redundancy_paths,
     redundancy_figures, redundancy_shared, redundancy_joined, redundancy_replaced, redundancy_guard, redundancy_dpdk, redundancy_hostile,
     redundancy_last, redundancy_status, upgrade, interfaces, disk_faults, disk_reverted)}

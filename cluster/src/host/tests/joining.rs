@@ -114,6 +114,7 @@ async fn an_admission_is_repeated_for_who_has_the_token_of_it_and_for_nobody_els
     let address = a.options.listen[0].to_string();
     let mut client = AdmissionClient::new(client::channel(&address, config).unwrap());
     let request = JoinRequest {
+        further_addresses: Vec::new(),
         secret: token.secret.text().to_string(),
         name: "gw-b".to_owned(),
         address: "192.0.2.1:7000".to_owned(),

@@ -209,7 +209,7 @@ impl World {
             }
             Event::Answer(by, answer) => {
                 let receipt = answer.map(|answer| {
-                    let GossipResponse { report, incarnation, upto, resync, roster } = *answer;
+                    let GossipResponse { report, incarnation, upto, resync, roster, .. } = *answer;
                     if machine.gossip.hear(now, id(by), report.unwrap().into(), roster) {
                         machine.gossip.revive(id(by), &mut machine.macs);
                     }
@@ -287,6 +287,7 @@ impl Machine {
             upto,
             resync,
             roster,
+            wall_ms: None,
         }
     }
 }
