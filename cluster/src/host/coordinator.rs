@@ -35,8 +35,7 @@ pub(super) async fn run(shared: Arc<Shared>, me: Identity, leases: Leases) {
     let (coordinator, started) = (Coordinator::new(me.node), Instant::now());
     let (proposal, told) = (JoinSet::new(), Told::default());
     let underlay = Underlay::new(Arc::clone(&shared), leases.clone(), me.node);
-    let mut driver =
-        Driver { coordinator, started, shared, me, leases, underlay, proposal, told };
+    let mut driver = Driver { coordinator, started, shared, me, leases, underlay, proposal, told };
     loop {
         let failure = async {
             match &failures {
@@ -98,8 +97,10 @@ struct Driver {
 struct Told {
     has_begun: bool,
     is_diverged: Option<bool>,
-    addresses: BTreeMap<NodeId, String>,
+    addresses: BTreeMap<NodeId, Vec<String>>,
     resolved: Option<Instant>,
+    /// The last answer for each address. It outlasts a name server on a network that has failed.
+    lookups: BTreeMap<String, SocketAddr>,
     format: Format,
     format_checked: Option<Instant>,
     failed: Failed,
@@ -170,24 +171,30 @@ impl Driver {
     async fn tell_addresses(&mut self, state: &Replicated) {
         let address = |id: NodeId| {
             // A removed arbiter stays where it was.
-            let member = state.members.get(id).map(|member| &member.address);
-            let address = member.or_else(|| self.told.addresses.get(&id))?;
-            (id != self.me.node && !address.is_empty()).then(|| (id, address.clone()))
+            let member =
+                state.members.get(id).map(|member| state.addresses_of(member).cloned().collect());
+            let all: Vec<_> = member.or_else(|| self.told.addresses.get(&id).cloned())?;
+            (id != self.me.node && !all.is_empty()).then_some((id, all))
         };
         let contacts = coordinator::contacts(state, &self.leases.overview());
-        let addresses: BTreeMap<NodeId, String> =
+        let addresses: BTreeMap<NodeId, Vec<String>> =
             contacts.into_iter().filter_map(address).collect();
         let is_old = self.told.resolved.is_none_or(|at| at.elapsed() >= RESOLVE);
         if addresses == self.told.addresses && !is_old {
             return;
         }
-        let mut resolved: BTreeMap<NodeId, SocketAddr> = BTreeMap::new();
-        for (id, address) in &addresses {
+        let lookups = &mut self.told.lookups;
+        for address in addresses.values().flatten() {
             match tokio::net::lookup_host(address).await {
-                Ok(mut found) => resolved.extend(found.next().map(|found| (*id, found))),
-                Err(error) => tracing::warn!(%address, %error, "a member has no address"),
+                Ok(mut found) => lookups.extend(found.next().map(|found| (address.clone(), found))),
+                Err(error) => {
+                    tracing::warn!(%address, %error, "cannot resolve the address of a member")
+                }
             }
         }
+        let known =
+            |all: &[String]| all.iter().filter_map(|one| lookups.get(one).copied()).collect();
+        let resolved = addresses.iter().map(|(id, all)| (*id, known(all))).collect();
         self.told.addresses = addresses;
         self.told.resolved = Some(Instant::now());
         self.leases.tell(Order::Addresses(resolved));

@@ -32,8 +32,8 @@ mod state;
 mod storage_fault;
 #[cfg(test)]
 mod tests;
-mod underlay;
 mod time;
+mod underlay;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::net::SocketAddr;
@@ -143,10 +143,11 @@ impl Cluster {
         let (orders, taken) = mpsc::channel(4);
         let (ready, started) = oneshot::channel();
         let threads = |why: &dyn std::fmt::Display| StartError::Threads(why.to_string());
-        if let Some(&address) = shared.options.listen.first() {
+        let listen = shared.options.listen.clone();
+        if !listen.is_empty() {
             let began = Instant::now();
             let is_witness = shared.options.role == MemberRole::Witness;
-            let leases = Leases::start(address, Arc::new(move || began.elapsed()), is_witness);
+            let leases = Leases::start(listen, Arc::new(move || began.elapsed()), is_witness);
             // Set here and nowhere else.
             let _ = shared.leases.set(leases.map_err(|error| threads(&error))?);
         }

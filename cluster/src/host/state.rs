@@ -30,8 +30,8 @@ use super::directory::Directory;
 use super::disk::{self, Disk};
 use super::gossip::Gossip;
 use super::keys::Trust;
-use super::{FaultKind, Heard, Options, Report};
 use super::time::Time;
+use super::{FaultKind, Heard, Options, Report};
 use crate::leases::Leases;
 use crate::transport::relay::Answerer;
 

@@ -1,9 +1,10 @@
-//! The heartbeat thread: drives [`failover::member::Member`] with a UDP socket, the underlay and a clock.
+//! The heartbeat thread: drives [`failover::member::Member`] with UDP sockets, the underlay and a clock.
 //!
 //! It must wait for nothing but the socket and the time: not for the store, the data plane, or a lock that is held for
 //! long.
 
 mod bell;
+mod sockets;
 mod thread;
 
 use std::collections::BTreeMap;
@@ -69,7 +70,7 @@ pub enum Order {
     /// The key from now on, during a CA rotation. Leases are kept.
     Rekey(Box<ClusterKey>),
     /// Where the other members are.
-    Addresses(BTreeMap<NodeId, SocketAddr>),
+    Addresses(BTreeMap<NodeId, Vec<SocketAddr>>),
     /// The gateways that are also reached over the underlay.
     UnderlayAddresses(BTreeMap<NodeId, IpAddr>),
     /// Send these hosts a sealed failure notice over the underlay.
@@ -120,7 +121,11 @@ impl Leases {
     ///
     /// # Errors
     /// The system has no thread or no descriptor left.
-    pub fn start(listen: SocketAddr, clock: Monotonic, witness: bool) -> std::io::Result<Self> {
+    pub fn start(
+        listen: Vec<SocketAddr>,
+        clock: Monotonic,
+        witness: bool,
+    ) -> std::io::Result<Self> {
         let (ordered, failed) = (Bell::new()?, Bell::new()?);
         let (orders, overview) = (Inbox::default(), Mutex::default());
         let (messages, notices) = (Inbox::default(), Inbox::default());

@@ -1,7 +1,7 @@
 //! The loop of the heartbeat thread: packets, orders, time.
 
 use std::collections::BTreeMap;
-use std::net::{IpAddr, SocketAddr, UdpSocket};
+use std::net::{IpAddr, SocketAddr};
 use std::os::fd::AsFd as _;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,25 +21,22 @@ use thread_priority::{
     set_thread_priority_and_policy, thread_native_id,
 };
 
+use super::sockets::Sockets;
 use super::{DataPlane, Desk, Monotonic, Order};
 
 /// The longest sleep.
 const IDLE: Duration = Duration::from_millis(20);
-/// How often opening the socket is retried.
-const RETRY: Duration = Duration::from_secs(1);
 /// Packets taken in before the clock is read again.
 const BATCH: usize = 64;
 
 pub(super) struct Thread {
     member: Member,
-    listen: SocketAddr,
     clock: Monotonic,
     desk: Arc<Desk>,
-    socket: Option<UdpSocket>,
-    next_attempt: Duration,
+    sockets: Sockets,
     data_plane: Option<Box<dyn DataPlane>>,
     key: Option<ClusterKey>,
-    addresses: BTreeMap<NodeId, SocketAddr>,
+    addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
     underlay: BTreeMap<NodeId, IpAddr>,
     duplicates: Duplicates,
     /// The newest that every member reads.
@@ -66,17 +63,15 @@ fn run_promptly() {
 impl Thread {
     pub(super) fn new(
         member: Member,
-        listen: SocketAddr,
+        listen: Vec<SocketAddr>,
         clock: Monotonic,
         desk: Arc<Desk>,
     ) -> Self {
         Self {
             member,
-            listen,
             clock,
             desk,
-            socket: None,
-            next_attempt: Duration::ZERO,
+            sockets: Sockets::new(listen),
             data_plane: None,
             key: None,
             addresses: BTreeMap::new(),
@@ -120,10 +115,11 @@ impl Thread {
     /// Until a packet or an order is there, or the member is due.
     fn wait(&mut self) {
         let now = (self.clock)();
-        self.open(now);
+        if self.key.is_some() {
+            self.sockets.refresh(now);
+        }
         let left = self.member.deadline().map_or(IDLE, |due| due.saturating_sub(now).min(IDLE));
-        let socket = self.socket.as_ref().map(UdpSocket::as_fd);
-        let sources = [self.desk.ordered.as_fd()].into_iter().chain(socket);
+        let sources = [self.desk.ordered.as_fd()].into_iter().chain(self.sockets.descriptors());
         let mut sources: Vec<PollFd<'_>> =
             sources.map(|source| PollFd::new(source, PollFlags::POLLIN)).collect();
         // Interrupted or not, everything is checked afterwards.
@@ -133,30 +129,12 @@ impl Thread {
         }
     }
 
-    /// Opens the socket, once there is something to say.
-    fn open(&mut self, now: Duration) {
-        if self.socket.is_some() || self.key.is_none() || now < self.next_attempt {
-            return;
-        }
-        self.next_attempt = now + RETRY;
-        let socket = UdpSocket::bind(self.listen)
-            .and_then(|socket| socket.set_nonblocking(true).map(|()| socket));
-        match socket {
-            Ok(socket) => self.socket = Some(socket),
-            Err(error) => {
-                let address = self.listen;
-                tracing::error!(%address, %error, "no socket (UDP) for leases: this host cannot hold one");
-            }
-        }
-    }
-
     /// Returns the heartbeats that wait, and handles switchover messages and reports of trunk probes.
     fn take_packets(&mut self, now: Duration) -> Vec<Heartbeat> {
         let mut heartbeats = Vec::new();
         let mut buffer = [0; MAX_LEN];
         for _ in 0..BATCH {
-            let Some(socket) = &self.socket else { break };
-            let Ok((len, from)) = socket.recv_from(&mut buffer) else { break };
+            let Some((len, from)) = self.sockets.receive(&mut buffer) else { break };
             let bytes = buffer.get(..len).unwrap_or_default();
             heartbeats.extend(self.take_packet(now, Path::Cluster(from), bytes));
         }
@@ -193,7 +171,10 @@ impl Thread {
     }
 
     fn tell_paths(&mut self, now: Duration) {
-        let cluster = self.addresses.iter().map(|(id, address)| (*id, Path::Cluster(*address)));
+        let cluster = self
+            .addresses
+            .iter()
+            .flat_map(|(id, all)| all.iter().map(|address| (*id, Path::Cluster(*address))));
         let underlay = self.underlay.keys().map(|id| (*id, Path::Underlay));
         self.handle(now, Event::Paths(cluster.chain(underlay).collect()));
     }
@@ -284,10 +265,9 @@ impl Thread {
         }
     }
 
-    fn send_udp(&self, to: NodeId, message: &[u8]) {
-        if let Some((socket, address)) = self.socket.as_ref().zip(self.addresses.get(&to)) {
-            // These protocols are made for lost packets.
-            let _ = socket.send_to(message, address);
+    fn send_udp(&mut self, to: NodeId, message: &[u8]) {
+        for address in self.addresses.get(&to).into_iter().flatten() {
+            self.sockets.send(message, *address);
         }
     }
 

@@ -9,9 +9,9 @@ use bridge_model::replicated::{Member, MemberRole, Replicated};
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
 use cluster_raft::node::NodeStatus;
-use failover::paths::{Health, Path};
 use failover::Vids;
 use failover::coverage::Coverage;
+use failover::paths::{Health, Path};
 
 use super::{Description, Scrape, Series};
 use crate::host::{Cluster, FaultKind, SILENCE, start_time};

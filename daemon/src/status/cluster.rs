@@ -24,8 +24,7 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
     let view = &observed.cluster;
     let election = |age: &Duration| *age >= ELECTION;
     // Whoever cannot take part in the cluster knows nothing of a leader.
-    let leaderless =
-        view.leaderless.filter(election).filter(|_| !storage::hides_leader(view));
+    let leaderless = view.leaderless.filter(election).filter(|_| !storage::hides_leader(view));
     if leaderless.is_some() {
         let condition = Condition::new(Reason::NoLeader, HOST, "the cluster has no leader");
         list.push(Condition { age: leaderless, ..condition });

@@ -8,9 +8,9 @@
 //! stand for election (`election`), when a leader gives up (`lead`), who votes (`reconcile`).
 
 mod authorisation;
+mod clock;
 mod diskless;
 mod divergence;
-mod clock;
 mod election;
 mod entry_size;
 mod handler;

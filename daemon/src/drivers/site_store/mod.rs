@@ -12,8 +12,8 @@
 mod backup;
 pub(crate) mod durable;
 mod last_document;
-mod reuse_marker;
 mod marker;
+mod reuse_marker;
 
 use std::fs;
 use std::io;
@@ -26,8 +26,8 @@ use bridge_model::text::{self, NotText};
 use bridge_model::types::Revision;
 use parking_lot::Mutex;
 
-use self::reuse_marker::MarkerFile;
 use self::marker::Marker;
+use self::reuse_marker::MarkerFile;
 
 /// Where the cluster's store is, in the state folder.
 pub const CLUSTER_FOLDER: &str = "cluster";
