@@ -136,7 +136,7 @@ conditions! {
     LeaseLost = "LEASE_LOST", Error,
         meaning: "Too few arbiters answer for this host, or for any gateway, to hold a lease.",
         effect: "A host without a lease does not forward between VLANs and their bridges; in mode `mlag` it only stops sending BUM traffic to its trunks. Another gateway takes over if it reaches a majority of the arbiters.",
-        remedy: "See `sluice cluster status`. Start the missing members, and allow UDP between them on the cluster port.",
+        remedy: "See `sluice cluster status`. Start the missing members, and allow UDP between them on the cluster port. If they stay down, run `sluice cluster forward-alone` on the surviving gateway.",
         details: "A gateway that needs a lease reports this after three seconds without one, and shows for how long. Any host that cannot reach a majority of the arbiters also reports this.";
     VlansDown = "VLANS_DOWN", Error,
         meaning: "No gateway forwards some linked VLANs, going by what the gateways report of their workers.",
@@ -151,8 +151,8 @@ conditions! {
     VlansWaiting = "VLANS_WAITING", Error,
         meaning: "The gateways that should forward some VLANs are missing, drained or without a working trunk, and no other gateway may replace them.",
         effect: "No gateway forwards these VLANs, unless the missing host is running and merely cannot reach the cluster.",
-        remedy: "Bring the host or its trunk back, or return a drained host to service (`sluice undrain NAME`). If a host is gone for good, delete its trunks or set `admin: down` on them, so that another gateway with these VLANs forwards them. If the cluster has no leader to make that change, see \"A lost majority\" in docs/ops/cluster.md.",
-        details: "With three or more members that may vote, this means that no gateway with a trunk for these VLANs is available. With fewer there is no fail-over (NO_FAILOVER), and the message names the host that the VLANs are assigned to.";
+        remedy: "Bring the host or its trunk back, or return a drained host to service (`sluice undrain NAME`). If a host is gone for good, delete its trunks or set `admin: down` on them, so that another gateway with these VLANs forwards them. If the cluster has no leader to make that change, run `sluice cluster forward-alone` on the surviving gateway.",
+        details: "With three or more members that may vote, this means that no gateway with a trunk for these VLANs is available. With fewer nobody replaces a gateway that has crashed (NO_FAILOVER), and the message names the host that the VLANs are assigned to.";
     NotProgrammed = "NOT_PROGRAMMED", Error,
         meaning: "A worker has not loaded the newest forwarding tables.",
         effect: "This worker still forwards with the configuration from before the last change.",

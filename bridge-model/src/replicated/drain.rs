@@ -128,17 +128,15 @@ impl Replicated {
     }
 
     /// The linked VLANs that only this host could forward, of those that satisfy `is_there`: they would be
-    /// dark without it. Where nobody guards leases, no other host takes over.
+    /// dark without it.
     pub fn dark_without(&self, host: &Name, is_there: impl Fn(&Name) -> bool) -> Vlans {
-        let is_guarded =
-            self.assignments.as_deref().is_some_and(|rights| rights.current().has_arbiters());
         let mut dark = Vlans::new();
         for gateway in self.topology.gateway_bridges.values() {
             let ways = self.ways(gateway, &is_there);
             let without = self.ways(gateway, |other| is_there(other) && other != host);
             let is_left = |vid: &VlanId| without.get(vid).is_some_and(|ways| !ways.is_empty());
             let is_dark = |(vid, ways): &(&VlanId, &BTreeSet<Way>)| {
-                ways.iter().any(|way| way.host == *host) && !(is_guarded && is_left(vid))
+                ways.iter().any(|way| way.host == *host) && !is_left(vid)
             };
             let vids: VlanSet = ways.iter().filter(is_dark).map(|(vid, _)| *vid).collect();
             if !vids.is_empty() {

@@ -142,7 +142,7 @@ const TERMS: &[(&str, &str)] = &[
     ),
     (
         "witness",
-        "A member that votes and is an arbiter, but forwards nothing (`sluice-witness`). Two gateways need it as the third member in order to fail over.",
+        "A member that votes and is an arbiter, but forwards nothing (`sluice-witness`). Two gateways need it as the third member to tell a crash from a cut link.",
     ),
 ];
 

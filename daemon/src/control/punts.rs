@@ -47,8 +47,7 @@ impl Punts {
         view: &HostView,
         slots: &CounterSlots,
         protection: &mut PortProtection,
-        trunk_probes: &mut TrunkProbes,
-        claims: &Mailbox,
+        (trunk_probes, claims): (&mut TrunkProbes, &Mailbox),
     ) -> Vec<Scope> {
         let mut scopes = Vec::new();
         for worker in 0..self.frames.len() {

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bridge_model::assignment::{Assignments, Line, Table};
 use bridge_model::replicated::{
-    Action, Author, Drain, Member, MemberRole, NodeId, Replicated, Vlans,
+    Action, Author, Drain, LogVersion, Member, MemberRole, NodeId, Replicated, Vlans,
 };
 use bridge_model::topology::VlanSet;
 use bridge_model::types::Name;
@@ -22,6 +22,7 @@ use crate::host::{Report, SILENCE};
 
 /// How often it is looked.
 const LOOK: Duration = Duration::from_millis(20);
+const NOT_READY: &str = "the other hosts have no trunk or no underlay, or have only just come back: see `sluice status` on them";
 
 /// See `GatewayCluster.DrainHost`.
 pub(super) async fn drain(
@@ -45,17 +46,15 @@ pub(super) async fn drain(
     }
     let dark = dark_without(backend, &state, &member);
     let action = Action::Drain { member: member.id, forced: request.force };
-    let index = backend.propose(action, author, None).await?.index;
+    let index = backend.propose(action, author.clone(), None).await?.index;
     // The host's copy of the state, which the answer is made of, follows that of its node.
     let mut states = backend.follow();
     let is_shown = states.wait_for(|state| state.drained.contains_key(&member.id));
     drop(tokio::time::timeout(Timing::BACKUP_READY, is_shown).await);
     let name = &member.name;
     let drain = || backend.state().drained.get(&member.id).map(to_wire);
-    if !is_guarded(&state) {
-        let note = format!(
-            "fail-over needs three arbiters, so no host takes over: {name} forwards until it is stopped"
-        );
+    if let Some(why) = cannot_hand_over(backend, &state, &member) {
+        let note = format!("no host takes over, and {name} forwards until it is stopped: {why}");
         let (forwarded_vlans, notes) = (forwarded(backend, name), vec![note]);
         let name = name.to_string();
         return Ok(v1::DrainHostResponse { name, drain: drain(), forwarded_vlans, notes });
@@ -71,6 +70,15 @@ pub(super) async fn drain(
     };
     let deadline = Instant::now() + Timing::DRAIN_ANSWER;
     let is_quiet = tokio::time::timeout_at(deadline, quiet).await.is_ok();
+    let is_new = !state.drained.contains_key(&member.id);
+    if is_new && !is_quiet && !request.force && !is_guarded(&state) {
+        // Without an assignment, only the attempt shows whether another gateway is ready.
+        let kept = report(backend, name).and_then(|mut said| said.sightings.remove(name)?);
+        if let Some(kept) = kept.filter(|kept| !kept.is_empty()) {
+            backend.propose(Action::Undrain(member.id), author, None).await?;
+            return Err(refusal(&member, "no other host is ready to forward", &kept, NOT_READY));
+        }
+    }
     if !is_silent && !is_given_away(&state, member.id) {
         // With slow timers other hosts send to this one for a while longer, and whoever asked may switch it off.
         tokio::time::sleep_until(deadline.min(Instant::now() + timing(&state).slack)).await;
@@ -90,11 +98,17 @@ pub(super) async fn drain(
             "{name} still forwards: leave it running until `sluice cluster status` shows no VLAN there"
         ));
     }
-    if !is_silent && !has_guards_without(backend, &state, member.id) {
-        notes.push(format!(
-            "leave {name} running: without it too few arbiters answer, and every lease expires. \
-             First bring back the member that `sluice cluster status` shows as missing"
-        ));
+    if !is_silent && is_guarded(&state) && !has_guards_without(backend, &state, member.id) {
+        let gateways = || state.members.iter().filter(|one| one.role == MemberRole::Gateway);
+        let remedy = if gateways().all(|one| speaks_claims(backend, one)) {
+            format!("stop sluiced on {name} before you switch it off or unplug it")
+        } else {
+            format!(
+                "leave {name} running until the member that `sluice cluster status` shows as missing is back"
+            )
+        };
+        notes
+            .push(format!("{remedy}: without it too few arbiters answer, and every lease expires"));
     }
     let forwarded_vlans = if is_quiet { 0 } else { forwarded(backend, name).max(1) };
     Ok(v1::DrainHostResponse { name: name.to_string(), drain: drain(), forwarded_vlans, notes })
@@ -128,6 +142,12 @@ pub(super) async fn drill(
         None => (String::new(), None),
     };
     let member = member(backend, &state, &host)?;
+    let carried = state.dark_without(&member.name, |host| *host == member.name);
+    if !is_guarded(&state) && !carried.is_empty() {
+        let remedy =
+            "a drill needs three arbiters: add a witness (`sluice cluster token --join witness`)";
+        return Err(refusal(&member, "no host would forward", &carried, remedy));
+    }
     check(backend, &state, (&member, "")).await?;
     let vlans = designated(&state, member.id, gateway.as_ref());
     // A host that forwards nothing may still be the arbiter that the leases of the others rest on.
@@ -228,12 +248,45 @@ fn has_guards_without(backend: &dyn Backend, state: &Replicated, member: NodeId)
 
 /// Whether nothing is a member's to forward any more.
 fn is_given_away(state: &Replicated, member: NodeId) -> bool {
-    !state.assignments.as_deref().is_some_and(|rights| rights.current().designates(member))
+    let designates = |rights: &Assignments| rights.current().designates(member);
+    !(is_guarded(state) && state.assignments.as_deref().is_some_and(designates))
+}
+
+/// Whether a member is heard, and runs a release with claims.
+fn speaks_claims(backend: &dyn Backend, member: &Member) -> bool {
+    let is_recent = |said: Report| said.log_version >= LogVersion::V3;
+    member.name == backend.options().name
+        || is_there(backend, &member.name) && report(backend, &member.name).is_some_and(is_recent)
+}
+
+/// Why neither a new assignment nor claims can move the VLANs of a host.
+fn cannot_hand_over(
+    backend: &dyn Backend,
+    state: &Replicated,
+    host: &Member,
+) -> Option<&'static str> {
+    let mut heard = state.members.iter().filter(|member| is_there(backend, &member.name));
+    if is_guarded(state) {
+        None
+    } else if state.members.iter().filter(|one| one.role == MemberRole::Gateway).count() < 2 {
+        Some("the cluster has no other gateway: add one (`sluice cluster token --join gateway`)")
+    } else if !is_there(backend, &host.name) {
+        Some(
+            "it does not answer. If it is off, run `sluice cluster forward-alone` on the other gateway",
+        )
+    } else if !heard.all(|member| speaks_claims(backend, member)) {
+        Some("upgrade all members, or add a witness (`sluice cluster token --join witness`)")
+    } else {
+        None
+    }
 }
 
 /// The VLANs that no other host that is heard could forward.
 fn dark_without(backend: &dyn Backend, state: &Replicated, host: &Member) -> Vlans {
-    state.dark_without(&host.name, |other| *other == host.name || is_there(backend, other))
+    let can_move = cannot_hand_over(backend, state, host).is_none();
+    state.dark_without(&host.name, |other| {
+        *other == host.name || can_move && is_there(backend, other)
+    })
 }
 
 /// Refuses if some VLAN would be dark without a host: by the site, or because of how things are. `or` ends the remedy.
@@ -243,18 +296,17 @@ async fn check(
     (host, or): (&Member, &str),
 ) -> Result<(), Failure> {
     let dark = dark_without(backend, state, host);
-    let is_guarded = is_guarded(state);
     if !dark.is_empty() {
-        let remedy = if is_guarded {
+        let remedy = cannot_hand_over(backend, state, host).unwrap_or(
             "bring up another gateway with a trunk for these VLANs (`sluice cluster status` shows \
-             which hosts are missing or drained)"
-        } else {
-            "a switchover needs three arbiters: add a witness (`sluice cluster token --join \
-             witness`)"
-        };
+             which hosts are missing or drained)",
+        );
         return Err(refusal(host, "no host would forward", &dark, &format!("{remedy}{or}")));
     }
     check_successors(backend, state, (host, or))?;
+    if !is_guarded(state) {
+        return Ok(());
+    }
     let backed = async {
         while !unbacked(backend, host.id).is_empty() {
             tokio::time::sleep(LOOK).await;
@@ -262,13 +314,12 @@ async fn check(
     };
     let patience = (timing(state).steady + Timing::BACKUP_READY).min(Timing::DRAIN_ANSWER);
     if tokio::time::timeout(patience, backed).await.is_err() {
-        let remedy = "the other hosts have no trunk or no underlay, or have only just come back: see `sluice status` on them";
         let vlans = unbacked(backend, host.id);
         return Err(refusal(
             host,
             "no other host is ready to forward",
             &vlans,
-            &format!("{remedy}{or}"),
+            &format!("{NOT_READY}{or}"),
         ));
     }
     Ok(())
