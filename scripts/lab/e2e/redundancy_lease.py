@@ -82,7 +82,7 @@ def _told(report, pair):
     report.check("without the witness no host is drilled", all("too few arbiters" in why for why in refused), refused)
     idle = next(name for name in GATEWAYS if name != pair.holder())
     drained = first.cli("drain", idle, check=False)
-    report.check("and one that is drained is not to be stopped", f"leave {idle} running" in drained.stdout, drained)
+    report.check("and one that is drained is not to be switched off", f"stop sluiced on {idle}" in drained.stdout, drained)
     first.cli("undrain", idle)
     pair.witness.start()
     wait_until(pair.is_redundant, 30, 0.1)
