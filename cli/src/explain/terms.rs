@@ -33,6 +33,10 @@ const TERMS: &[(&str, &str)] = &[
         "Certificate authority. The cluster runs its own CAs, which sign the certificates of members and of API clients.",
     ),
     (
+        "claim",
+        "A gateway's announcement of the VLANs that it forwards or asks for, on trunk, underlay and management. A starting gateway listens for claims before it opens a shared VLAN.",
+    ),
+    (
         "commit-confirmed",
         "A change that is rolled back automatically unless `sluice confirm` follows in time. The option `--confirm` makes one, and ON_TRIAL reports it.",
     ),

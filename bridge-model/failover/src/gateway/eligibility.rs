@@ -215,9 +215,13 @@ impl Gateway {
             let parts = self.other_gateways();
             let parts = parts.iter().filter(|part| is_ours(part.1) && self.goes_on(part));
             others.extend(parts.map(|(gateway, _)| *gateway));
-            for name in cut_off {
-                others.retain(|gateway| self.all_hosts.get(gateway) != Some(name));
-            }
+        } else if controller == Link::Down {
+            let is_ready =
+                |host| self.uplink.segments.iter().any(|one| self.claims.is_ready(host, one));
+            others.extend(self.hosts.iter().filter(|(_, host)| is_ready(host)).map(|(id, _)| *id));
+        }
+        for name in cut_off {
+            others.retain(|gateway| self.all_hosts.get(gateway) != Some(name));
         }
         let since = (!others.is_empty()).then(|| self.uplink.replaceable_since.unwrap_or(now));
         self.uplink.replaceable_since = since;
