@@ -3,21 +3,25 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::rc::Rc;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bridge_model::compile::{
-    FailedOver, HostView, InterfaceView, Leases, Link, Numbering, Scope, compile,
+    FailedOver, HostView, InterfaceView, Leases, Link, Numbering, Scope, Verdicts, compile,
 };
 use bridge_model::replicated::Replicated;
 use bridge_model::topology::{Topology, VlanSet};
 use bridge_model::types::{Epoch, MacAddr, Name};
-use failover::announce::{Audience, Plan, Site, vids_of_peer};
+use failover::announce::{Audience, Plan, RecentMac, Site, Whereabouts, vids_of_peer};
+use failover::claims::{Run, Setting};
 use failover::gateway::{Action, Event, Gateway, Host, LagHold, Peer, Progress, Round, Underlay};
 use failover::switchover::{Relay, Step};
 use failover::{member, probing};
 
+use crate::claims::ClaimsThread;
+use crate::disk::{Disk, Write};
 use crate::probes::Probes;
 use crate::process::{Io, Output, Task};
-use crate::site::{self, INTERFACES, TRUNK};
+use crate::site::{self, EXTERNAL, INTERFACES, TRUNK, UNDERLAY, VOTERS};
 use crate::support::MS;
 use crate::traffic::{self, BROADCAST, Frame};
 use crate::workers::{Image, Ingress, Workers};
@@ -26,16 +30,17 @@ use crate::world::Surroundings;
 #[derive(Debug)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 pub(crate) struct DataPlane {
-    gateway: Gateway,
-    topology: Arc<Topology>,
-    view: HostView,
+    pub(crate) gateway: Gateway,
+    pub(crate) topology: Arc<Topology>,
+    pub(crate) view: HostView,
+    pub(crate) claims: ClaimsThread,
     pub(crate) relay: Relay,
     pub(crate) workers: Workers,
     pub(crate) probes: Probes,
     /// Trunk probes have asked for announcements, which follow the next tables.
     is_rerouted: bool,
     /// As it was compiled.
-    published: Rc<Image>,
+    pub(crate) published: Rc<Image>,
     /// How many publications there were, and which of them each worker runs.
     publications: u64,
     running: [u64; 2],
@@ -53,9 +58,11 @@ pub(crate) struct DataPlane {
     peers_down: BTreeSet<Name>,
     uplink: Option<Link>,
     trunk: Link,
+    underlay: Link,
     tunnels_up: Vec<Name>,
     pub(crate) hold: Option<LagHold>,
     is_stopping: bool,
+    has_recent_macs: bool,
 }
 
 fn image(
@@ -70,13 +77,9 @@ fn image(
 }
 
 impl DataPlane {
-    /// Starts by the site file, and by the note whether it needs a lease.
-    pub(crate) fn new(
-        io: &Io<'_>,
-        host: usize,
-        topology: Arc<Topology>,
-        needs_lease: bool,
-    ) -> Self {
+    /// Starts by the site file, and by the notes beside it.
+    pub(crate) fn new(io: &mut Io<'_>, disk: &Disk) -> Self {
+        let (host, topology) = (disk.name, Arc::clone(&disk.site));
         let interface = |name: &str| InterfaceView {
             name: name.parse().unwrap(),
             mtu: 1600,
@@ -84,7 +87,11 @@ impl DataPlane {
             link: Link::Up,
         };
         let view = HostView::new(site::name(host), INTERFACES.map(interface).into());
-        let view = HostView { leases: needs_lease.then(Leases::none), ..view };
+        let view = HostView {
+            leases: disk.needs_lease.then(Leases::none),
+            verdicts: Some(Verdicts::new()),
+            ..view
+        };
         let published = image(&topology, &view, Epoch(1), Numbering::default());
         let workers = Workers {
             images: [Rc::clone(&published), Rc::clone(&published)],
@@ -96,14 +103,15 @@ impl DataPlane {
         };
         let mut probes = Probes::new(host, io.now);
         probes.configure(io.own, Host { topology: &topology, view: &view });
+        // Wall clocks are wrong by any amount.
+        let run = Run::new(Duration::from_secs(io.random.below(1000)), io.random.below(u64::MAX));
+        let mut gateway = Gateway::new(io.own, run, Host { topology: &topology, view: &view });
+        gateway.handle(io.own, Event::Set(Setting::Alone(disk.is_alone)));
         Self {
             probes,
+            claims: ClaimsThread::new(disk),
             is_rerouted: false,
-            gateway: Gateway::new(
-                io.own,
-                failover::claims::Run(io.now),
-                Host { topology: &topology, view: &view },
-            ),
+            gateway,
             topology,
             view,
             relay: Relay::default(),
@@ -122,6 +130,8 @@ impl DataPlane {
             peers_down: BTreeSet::new(),
             uplink: None,
             trunk: Link::Up,
+            underlay: Link::Up,
+            has_recent_macs: disk.has_recent_macs,
             tunnels_up: Vec::new(),
             hold: None,
             is_stopping: false,
@@ -154,6 +164,10 @@ impl DataPlane {
                 self.carry(io, steps);
             }
             Task::Stop => self.is_stopping = true,
+            Task::Leave => self.leave(io),
+            Task::Claims => self.turn_claims(io),
+            Task::Claim(source, payload) => self.claims.receive(source, &payload),
+            Task::ForwardAlone(is_alone) => self.handle(io, Event::Set(Setting::Alone(is_alone))),
             _ => {}
         }
         self.serve_relay(io);
@@ -205,17 +219,24 @@ impl DataPlane {
         let names: Vec<(Name, bool)> = names.collect();
         let peers =
             names.iter().map(|(name, is_up)| Peer { name, is_watched: true, is_up: *is_up });
-        let is_answered = names.iter().any(|(_, is_up)| *is_up);
+        let topology = Arc::clone(&self.topology);
+        let external =
+            topology.tunnels.keys().map(|name| Peer { name, is_watched: false, is_up: true });
+        let peers: Vec<Peer<'_>> = peers.chain(external).collect();
+        let is_answered = peers.iter().any(|peer| peer.is_up);
         let underlay = Underlay {
             carrier: around.underlay,
-            peers: &peers.collect::<Vec<_>>(),
+            peers: &peers,
             is_answered,
             controller: around.controller,
         };
         self.handle(io, Event::Underlay(underlay));
         self.peers_down =
             names.into_iter().filter(|(_, is_up)| !is_up).map(|(name, _)| name).collect();
-        self.trunk = around.trunk;
+        (self.trunk, self.underlay) = (around.trunk, around.underlay);
+        if around.members.contains(&VOTERS) && !std::mem::replace(&mut self.has_recent_macs, true) {
+            io.outputs.push(Output::Write(Write::RecentMacs));
+        }
         self.share_macs(around);
         if self.is_stopping {
             self.handle(io, Event::Stop);
@@ -223,13 +244,15 @@ impl DataPlane {
         self.control(io);
     }
 
-    /// MAC sync: the VMs of other hosts are known, unless those hosts are fenced.
+    /// MAC sync: the VMs of other hosts are known, unless those hosts are fenced. A controller names those of
+    /// an external VTEP.
     fn share_macs(&mut self, around: &Surroundings) {
         let image = &self.published;
         let fenced = self.view.leases.as_ref().map(|leases| &leases.fallen);
         let is_fenced =
             |host| fenced.is_some_and(|all| all.iter().any(|one| site::index_of(one) == host));
-        for &host in around.members.iter().filter(|host| !is_fenced(**host)) {
+        let external = self.topology.tunnels.keys().map(|_| &EXTERNAL);
+        for &host in around.members.iter().filter(|host| !is_fenced(**host)).chain(external) {
             for fid in image.fids.into_iter().flatten() {
                 let Some(port) = image.port_to(fid, host) else { continue };
                 self.workers.macs.extend(traffic::vms(host).map(|mac| ((fid, mac), port)));
@@ -268,9 +291,17 @@ impl DataPlane {
         if let Some(state) = self.to_install.take() {
             let names = state.members.iter().map(|member| (member.id, member.name.clone()));
             self.handle(io, Event::Site(names.collect(), state.assignments.clone()));
+            let me = state.members.by_name(&self.view.host);
+            let is_drained = me.is_some_and(|me| state.drained.contains_key(&me.id));
+            self.handle(io, Event::Set(Setting::Drained(is_drained)));
+            let is_new = !Arc::ptr_eq(&self.topology, &state.topology);
+            if is_new {
+                self.topology = Arc::clone(&state.topology);
+                io.outputs.push(Output::Write(Write::Site(Arc::clone(&state.topology))));
+            }
             let first = self.gateway.first_leases(self.view.leases.as_ref());
-            if first.is_some() && first != self.view.leases {
-                self.view.leases = first;
+            if is_new || first.is_some() && first != self.view.leases {
+                self.view.leases = first.or_else(|| self.view.leases.take());
                 self.compile(io, Vec::new());
             }
         }
@@ -290,8 +321,8 @@ impl DataPlane {
             match action {
                 probing::Action::Probe(_, probe) => io.outputs.push(Output::Probe(probe)),
                 probing::Action::Report(host, report) => {
-                    let to = site::id(site::index_of(&host));
-                    io.outputs.push(Output::Send(to, Task::TrunkReport(Box::new(report))));
+                    let to = self.gateway.member(&host);
+                    io.outputs.extend(to.map(|to| Output::TrunkReport(to, Box::new(report))));
                 }
                 probing::Action::Withdrawn(trunks) => {
                     io.outputs.push(Output::Note(format!("withdraws {trunks:?}")));
@@ -340,9 +371,12 @@ impl DataPlane {
     fn follow_links(&mut self, io: &mut Io<'_>) {
         let is_lag_up = self.trunk == Link::Up && self.hold.is_none();
         let lags_up = self.topology.lags.keys().filter(|_| is_lag_up).cloned().collect();
-        let link = &mut self.view.interfaces[TRUNK.index()].link;
-        if *link != self.trunk || self.view.lags_up != lags_up {
-            (*link, self.view.lags_up) = (self.trunk, lags_up);
+        let [trunk, underlay] =
+            self.view.interfaces.get_disjoint_mut([TRUNK.index(), UNDERLAY.index()]).unwrap();
+        if (trunk.link, underlay.link) != (self.trunk, self.underlay)
+            || self.view.lags_up != lags_up
+        {
+            (trunk.link, underlay.link, self.view.lags_up) = (self.trunk, self.underlay, lags_up);
             let host = Host { topology: &self.topology, view: &self.view };
             let actions = self.gateway.handle(io.own, Event::Links(host));
             self.carry_out(io, actions);
@@ -441,11 +475,19 @@ impl DataPlane {
                     self.send(io, &failed_over);
                 }
                 Action::Compile(change) => {
-                    io.outputs.push(Output::NeedsLease(change.needs_lease));
+                    io.outputs.extend([
+                        Output::Write(Write::NeedsLease(change.needs_lease)),
+                        Output::Step,
+                    ]);
+                    if change.verdicts != self.view.verdicts {
+                        io.outputs.push(Output::Note(format!("compiles {:?}", change.verdicts)));
+                    }
                     io.outputs.extend(change.leases.as_ref().map(describe).map(Output::Note));
                     self.compile(io, change.void());
                     (self.view.leases, self.view.passed_over) = (change.leases, change.passed_over);
+                    self.view.verdicts = change.verdicts;
                 }
+                Action::SendClaim(outgoing) => self.claims.send(io, *outgoing),
                 Action::TookOver(takeover) => io.outputs.push(Output::TookOver(takeover)),
                 Action::Announce(round) => self.announce(io, &round),
                 Action::Uplink(link) => self.uplink = Some(link),
@@ -453,12 +495,9 @@ impl DataPlane {
                 Action::Exit { after, .. } => {
                     self.is_stopping = false;
                     io.outputs
-                        .push(Output::Later(u64::try_from(after.as_nanos()).unwrap(), Task::Exit));
+                        .push(Output::Later(u64::try_from(after.as_nanos()).unwrap(), Task::Leave));
                 }
-                Action::SendClaim(_)
-                | Action::MarkQueues
-                | Action::BeginWatch
-                | Action::EndWatch => {}
+                Action::MarkQueues | Action::BeginWatch | Action::EndWatch => {}
             }
         }
     }
@@ -467,23 +506,38 @@ impl DataPlane {
         io.outputs.push(Output::Note(format!("announces {round:?}")));
         let Image { tables, numbering, fids, .. } = &*self.published;
         let plan = Plan::new(Site { topology: &self.topology, numbering, tables }, round);
-        let mut frames = 0;
-        for ((fid, mac), port) in self.workers.macs.clone() {
-            let Some(vlan) = fids.iter().position(|one| *one == Some(fid)) else { continue };
-            for audience in
-                [plan.for_gained(fid, port), plan.for_lost(fid, port)].into_iter().flatten()
-            {
-                let is_reached = round.number > 0 && self.workers.reached.contains(&(fid, mac));
-                let Some(ports) = audience.in_round(round, is_reached) else { continue };
-                if matches!(audience, Audience::Fabric(_)) && !is_reached {
-                    self.workers.reached.remove(&(fid, mac));
-                }
-                let frame = Frame { vlan, source: mac, destination: BROADCAST, number: 0 };
-                for to in ports {
-                    self.workers.inject(io, (fid, *to), frame);
-                }
-                frames += ports.len();
+        let mut audiences = Vec::new();
+        for (&(fid, mac), &port) in &self.workers.macs {
+            let both = [plan.for_gained(fid, port), plan.for_lost(fid, port)];
+            audiences.extend(both.into_iter().flatten().map(|audience| (fid, mac, audience)));
+        }
+        for mac in traffic::vms(VOTERS).filter(|_| self.has_recent_macs) {
+            for bridge in self.topology.bridges.keys().cloned() {
+                let address = MacAddr::from_u64(mac.into()).try_into().unwrap();
+                let recent = RecentMac {
+                    bridge,
+                    mac: address,
+                    whereabouts: Whereabouts::Overlay,
+                    expires: Duration::MAX,
+                };
+                let is_new = |fid| audiences.iter().all(|one| (one.0, one.1) != (fid, mac));
+                let found = plan.for_recent(&recent).filter(|(fid, _)| is_new(*fid));
+                audiences.extend(found.map(|(fid, audience)| (fid, mac, audience)));
             }
+        }
+        let mut frames = 0;
+        for (fid, mac, audience) in audiences {
+            let Some(vlan) = fids.iter().position(|one| *one == Some(fid)) else { continue };
+            let is_reached = round.number > 0 && self.workers.reached.contains(&(fid, mac));
+            let Some(ports) = audience.in_round(round, is_reached) else { continue };
+            if matches!(audience, Audience::Fabric(_)) && !is_reached {
+                self.workers.reached.remove(&(fid, mac));
+            }
+            let frame = Frame { vlan, source: mac, destination: BROADCAST, number: 0 };
+            for to in ports {
+                self.workers.inject(io, (fid, *to), frame);
+            }
+            frames += ports.len();
         }
         self.handle(io, Event::Announced(frames));
     }

@@ -5,7 +5,8 @@ use std::time::Duration;
 use bridge_model::topology::Failover;
 use failover::Timing;
 
-use crate::site::{Layout, VOTERS};
+use crate::scenarios::Script;
+use crate::site::{Arbitration, EXTERNAL, Layout, VOTERS};
 use crate::support::{MS, Random};
 
 /// What befalls one host. When it ends, the host is started, repaired or undrained.
@@ -16,11 +17,11 @@ pub(crate) enum Kind {
     Stop,
     /// Its threads stall, while its workers go on.
     Pause,
-    /// It is cut off from the other members. Its underlay works.
+    /// Its management link is cut, and the underlay passes everything but its heartbeats.
     Partition,
-    /// It receives nothing from the other members.
+    /// The same for what it receives.
     Deaf,
-    /// The other members receive nothing from it.
+    /// The same for what it sends.
     Mute,
     /// A fifth of its heartbeats is lost.
     Loss,
@@ -45,6 +46,51 @@ pub(crate) enum Kind {
     Apart,
     /// Its controller is down.
     Controller,
+    /// Its management link is cut.
+    Management,
+    /// A switch that all hosts share is off.
+    ManagementSwitch,
+    UnderlaySwitch,
+    TrunkSwitch,
+    /// It crashes, and boots with its site file and no state.
+    EmptyDisk,
+    /// It crashes, and boots from a backup of any age.
+    OldDisk,
+    /// It crashes, and boots with files of different ages. Its store may be damaged.
+    TornDisk,
+    /// It crashes, and boots with the state folder of another gateway.
+    ClonedState,
+    /// The same, with that gateway's node file too. Packets for their addresses reach the original.
+    ClonedDisk,
+    /// It can write only to the log's reserve.
+    FullDisk,
+    /// It can write nothing.
+    HungDisk,
+    /// The operator stops it, and moves `state/cluster` aside.
+    Refound,
+    /// `sluice cluster forward-alone`, and at the end `--undo`.
+    ForwardAlone,
+    /// It joins the original cluster.
+    Join,
+    /// `sluice cluster remove`.
+    Remove,
+    DeleteTrunk,
+    /// The operator deletes the trunks of all other hosts from its cluster's site.
+    DeleteOtherTrunks,
+    /// An end host replays and forges claims.
+    Forgery,
+}
+
+impl Kind {
+    /// What the failure of a shared switch is for each host.
+    pub(crate) const fn on_each_host(self) -> Option<Self> {
+        match self {
+            Self::ManagementSwitch => Some(Self::Management),
+            Self::UnderlaySwitch => Some(Dark),
+            Self::TrunkSwitch => Some(Trunk),
+            _ => None,
+        }
+    }
 }
 
 use Kind::{
@@ -54,6 +100,17 @@ use Kind::{
 
 /// The faults for which trunk probes withdraw a trunk.
 pub(crate) const SILENT: [Kind; 3] = [PortDead, PortMute, PortDeaf];
+
+/// The faults that end the process at once, and start it when they end.
+pub(crate) const POWER_OFF: [Kind; 7] = [
+    Crash,
+    Kind::EmptyDisk,
+    Kind::OldDisk,
+    Kind::TornDisk,
+    Kind::ClonedState,
+    Kind::ClonedDisk,
+    Kind::Refound,
+];
 
 const KINDS: [Kind; 14] = [
     Crash,
@@ -127,9 +184,64 @@ pub(crate) enum Class {
     WhileCompiling,
     /// Any two faults during a stream of changes.
     TwoAmidChanges,
+    /// Any two faults, on gateways that are one VTEP to an external one.
+    Anycast,
+    /// The management switch fails.
+    NoManagement,
+    /// Then a gateway or its trunk fails too.
+    NoManagementAndOther,
+    /// Shared switches fail twice, and a gateway has a fault.
+    Switches,
+    /// A gateway boots from an empty, old, torn or cloned disk, with or without management.
+    WrongDisk,
+    /// The same between two other faults.
+    WrongDiskAndOther,
+    /// Two faults while a disk is full or hung.
+    FullDisk,
+    /// Hosts join one by one, and one crashes at any step.
+    Forming,
+    /// The third voter is removed, and a host crashes at any step.
+    Shrinking,
+    /// The last gateway founds a new cluster.
+    Refounded,
+    /// The last gateway is told to forward alone.
+    Alone,
+    /// Without a witness, a gateway gives its VLANs up.
+    TwoBoxes,
+    /// Without a witness, any three faults come and go.
+    TwoBoxesAndThree,
+    /// A gateway stops in order while the witness is down.
+    WitnessDown,
+    /// An end host replays and forges claims.
+    Forgery,
+    /// The same during two faults.
+    ForgeryAndOther,
+}
+
+/// Which gateways are expected to forward in the end, of those that run, have a trunk and are not drained.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Promise {
+    /// Those that reach a majority of the original cluster.
+    Majority,
+    /// All.
+    Survivor,
+}
+
+/// Faults whose times count from a step of the cluster: a commit, or a gateway's decision to compile.
+#[derive(Clone, Debug)]
+pub(crate) struct Trigger {
+    /// When the counting begins.
+    pub(crate) from: u64,
+    pub(crate) steps: u64,
+    pub(crate) faults: Vec<Fault>,
 }
 
 impl Class {
+    /// The others have a [`Script`].
+    pub(crate) const fn is_about_leases(self) -> bool {
+        self as u8 <= Self::Anycast as u8
+    }
+
     pub(crate) const fn has_probes(self) -> bool {
         matches!(
             self,
@@ -147,17 +259,25 @@ impl Class {
 pub(crate) struct Plan {
     pub(crate) class: Class,
     pub(crate) layout: Layout,
+    pub(crate) arbitration: Arbitration,
     pub(crate) timers: Failover,
     pub(crate) faults: Vec<Fault>,
+    pub(crate) trigger: Option<Trigger>,
+    pub(crate) promise: Promise,
 }
 
 impl Plan {
-    /// Every fourth seed has slow timers.
+    /// Every fourth seed has slow timers. Heartbeats take most of the CPU time, so in classes that depend little on
+    /// their rate, every second seed sends a quarter as many.
     pub(crate) fn new(class: Class, seed: u64, random: &mut Random) -> Self {
-        let slow = Failover::new(Duration::from_millis(50), 20).unwrap();
-        let timers = if seed % 4 == 3 { slow } else { Failover::DEFAULT };
+        let timers = match seed % 4 {
+            0 => Failover::DEFAULT,
+            3 => Failover::new(Duration::from_millis(50), 20).unwrap(),
+            _ if class.is_about_leases() => Failover::DEFAULT,
+            _ => Failover::new(Duration::from_millis(20), 3).unwrap(),
+        };
         let layouts: &[Layout] = match class {
-            Class::Switchover => &[Layout::Pair, Layout::Trio],
+            Class::Switchover | Class::Refounded => &[Layout::Pair, Layout::Trio],
             Class::Process | Class::Link | Class::Two | Class::Three | Class::TwoAmidChanges => &[
                 Layout::Pair,
                 Layout::Pair,
@@ -169,14 +289,55 @@ impl Plan {
             Class::NoController | Class::ControllerAndOther => {
                 &[Layout::Pair, Layout::Trio, Layout::Mlag]
             }
-            Class::WhileCompiling => &[Layout::Pair, Layout::Trio, Layout::Mlag, Layout::Stp],
+            Class::WhileCompiling
+            | Class::NoManagement
+            | Class::NoManagementAndOther
+            | Class::Switches
+            | Class::WrongDisk
+            | Class::WrongDiskAndOther
+            | Class::FullDisk
+            | Class::Forming
+            | Class::Shrinking
+            | Class::Alone
+            | Class::Forgery
+            | Class::ForgeryAndOther => &[Layout::Pair, Layout::Trio, Layout::Mlag, Layout::Stp],
+            Class::TwoBoxes | Class::TwoBoxesAndThree | Class::WitnessDown => {
+                &[Layout::Pair, Layout::Pair, Layout::Mlag, Layout::Stp]
+            }
+            Class::Anycast => &[Layout::Pair, Layout::Mlag],
             Class::TwoDrains => &[Layout::Trio],
             _ if class.has_probes() => &[Layout::Pair, Layout::Pair, Layout::Trio],
             _ => &[Layout::Pair],
         };
-        let mut plan = Self { class, layout: random.pick(layouts), timers, faults: Vec::new() };
-        plan.faults = plan.draw(random);
+        let promise = match class {
+            Class::NoManagement
+            | Class::NoManagementAndOther
+            | Class::Refounded
+            | Class::Alone
+            | Class::WitnessDown => Promise::Survivor,
+            _ => Promise::Majority,
+        };
+        let (layout, arbitration) = (random.pick(layouts), Arbitration::Majority);
+        let mut plan =
+            Self { class, layout, arbitration, timers, faults: Vec::new(), trigger: None, promise };
+        match plan.draw(random) {
+            Some(faults) => plan.faults = faults,
+            None => Script::write(&mut plan, random),
+        }
         plan
+    }
+
+    pub(crate) fn has(&self, kinds: &[Kind]) -> bool {
+        self.faults.iter().any(|fault| kinds.contains(&fault.kind))
+    }
+
+    pub(crate) fn has_anycast(&self) -> bool {
+        self.class == Class::Anycast
+    }
+
+    /// The places that have VMs.
+    pub(crate) fn places(&self) -> impl Iterator<Item = usize> + use<> {
+        self.layout.forwarding_hosts().chain(self.has_anycast().then_some(EXTERNAL))
     }
 
     pub(crate) fn timing(&self) -> Timing {
@@ -198,6 +359,12 @@ impl Plan {
         self.faults.iter().map(|fault| fault.end.unwrap_or(fault.begin)).max().unwrap_or(0)
     }
 
+    /// By then all that follows from the faults is over. Claims wait longer than leases do.
+    pub(crate) fn end(&self) -> u64 {
+        self.last_change()
+            + self.scaled(if self.promise == Promise::Survivor { 6000 } else { 4500 })
+    }
+
     /// When a host begins to compile a change of the site, and for how long.
     pub(crate) fn changes(&self, random: &mut Random) -> Vec<(u64, u64)> {
         match self.class {
@@ -212,7 +379,8 @@ impl Plan {
         }
     }
 
-    fn draw(&self, random: &mut Random) -> Vec<Fault> {
+    /// `None`: the class has a [`Script`].
+    fn draw(&self, random: &mut Random) -> Option<Vec<Fault>> {
         let one = random.pick(&[0, 1]);
         let (other, start) = (1 - one, self.ready() + random.below(10 * MS));
         let within = |random: &mut Random, from, to| {
@@ -223,7 +391,7 @@ impl Plan {
             end: Some(start + after + lasts),
             ..lasting(kind, host, after)
         };
-        match self.class {
+        Some(match self.class {
             Class::Switchover => {
                 let lasts = within(random, 300, 3000);
                 vec![random.pick(&[lasting(Drain, one, 0), passing(Drain, one, 0, lasts)])]
@@ -271,7 +439,7 @@ impl Plan {
                 ),
             ],
             Class::WhileCompiling => vec![lasting(Crash, one, 0)],
-            Class::Two | Class::ProbedTwo | Class::TwoAmidChanges => {
+            Class::Two | Class::Anycast | Class::ProbedTwo | Class::TwoAmidChanges => {
                 self.several(&[&KINDS, &KINDS], start, random)
             }
             Class::Three => self.several(&[&KINDS, &KINDS, &KINDS], start, random),
@@ -292,7 +460,8 @@ impl Plan {
                 start,
                 random,
             ),
-        }
+            _ => return None,
+        })
     }
 
     /// One fault from each list, close together or far apart.

@@ -4,9 +4,27 @@
 #[cfg(test)]
 mod checks;
 #[cfg(test)]
+mod claims;
+#[cfg(test)]
+mod classes;
+#[cfg(test)]
+mod cluster;
+#[cfg(test)]
 mod data_plane;
 #[cfg(test)]
+mod disk;
+#[cfg(test)]
 mod faults;
+#[cfg(test)]
+mod forgery;
+#[cfg(test)]
+mod forwarders;
+#[cfg(test)]
+mod inject;
+#[cfg(test)]
+mod network;
+#[cfg(test)]
+mod paths;
 #[cfg(test)]
 mod probes;
 #[cfg(test)]
@@ -14,7 +32,11 @@ mod process;
 #[cfg(test)]
 mod reuse;
 #[cfg(test)]
+mod scenarios;
+#[cfg(test)]
 mod site;
+#[cfg(test)]
+mod status;
 #[cfg(test)]
 #[path = "../support/mod.rs"]
 mod support;

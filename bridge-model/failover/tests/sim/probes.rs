@@ -89,7 +89,7 @@ impl World {
 
     /// The conditions that trunk probes raise on a host.
     pub(crate) fn probe_reasons(&self, host: usize) -> Vec<&'static str> {
-        let plane = self.hosts[host].process.as_ref().and_then(|one| one.data_plane.as_ref());
+        let plane = self.data_plane(host);
         let troubles = plane.into_iter().flat_map(|plane| plane.probes.prober.troubles());
         troubles.map(|(_, trouble)| trouble.reason().word()).collect()
     }

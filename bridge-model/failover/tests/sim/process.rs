@@ -7,15 +7,18 @@ use std::time::Duration;
 
 use bridge_model::assignment::{Generation, Incarnation};
 use bridge_model::replicated::{self, MemberRole, NodeId, Replicated};
+use failover::claims::{Destination, Source};
 use failover::coordinator::{self, Coordinator};
 use failover::gateway::{self, Takeover};
 use failover::heartbeat::Heartbeat;
 use failover::member::{self, Failed, Member, Order, Overview};
 use failover::probing::{Probe, Report};
-use failover::switchover::digest::FrameDigest;
 
 use crate::data_plane::DataPlane;
-use crate::site;
+use crate::disk::{Disk, Identity, Write};
+
+use crate::paths::{Datagram, Message, Paths};
+use crate::status::Status;
 use crate::support::{Clock, MS, Random};
 use crate::traffic::Frame;
 use crate::workers::{Image, Ingress, Mark};
@@ -28,8 +31,8 @@ pub(crate) enum Task {
     Tick,
     /// A turn of the heartbeat thread.
     Turn,
-    Heartbeat(Box<Heartbeat>),
-    Digests(Vec<FrameDigest>),
+    Datagram(Box<Datagram>),
+    Notice(Vec<u8>),
     /// The log has answered a proposal. If that registered this run, with its index.
     Answer(Option<u64>),
     /// A turn of the control thread.
@@ -47,8 +50,17 @@ pub(crate) enum Task {
     Frame(Ingress, Frame),
     Probe(Probe),
     TrunkReport(Box<Report>),
+    /// A turn of the claims thread.
+    Claims,
+    Claim(Source, Rc<[u8]>),
+    /// The operator gives the command, or undoes it.
+    ForwardAlone(bool),
+    /// The host has joined another cluster.
+    Joined(Identity),
     /// SIGTERM.
     Stop,
+    /// The leases are handed over, and the claims follow.
+    Leave,
     Exit,
 }
 
@@ -57,9 +69,13 @@ pub(crate) enum Task {
 pub(crate) enum Output {
     /// After so many nanoseconds.
     Later(u64, Task),
-    /// A datagram to another member.
-    Send(NodeId, Task),
-    Propose(replicated::Action),
+    /// A datagram to another member, over the management network.
+    Send(usize, Task),
+    SendByUnderlay(usize, Task),
+    /// For its own heartbeat thread to send.
+    TrunkReport(NodeId, Box<Report>),
+    Claim(Destination, Rc<[u8]>),
+    Propose(Box<replicated::Action>),
     /// An order for its own heartbeat thread.
     Tell(member::Event),
     Trunk(Frame),
@@ -68,8 +84,9 @@ pub(crate) enum Output {
     Withdrawn,
     Vm(Frame),
     Tunnel(usize, Mark, Frame),
-    /// The note beside the site file.
-    NeedsLease(bool),
+    Write(Write),
+    /// The gateway has decided to compile.
+    Step,
     TookOver(Box<Takeover>),
     /// A line for the trace.
     Note(String),
@@ -105,10 +122,14 @@ pub(crate) struct Process {
     pub(crate) overview: Arc<Overview>,
     coordinator: Coordinator,
     state: Option<Arc<Replicated>>,
+    /// The state at the last tick.
+    followed: Option<Arc<Replicated>>,
     is_registering: bool,
     incarnation: Option<Incarnation>,
     has_begun: bool,
     contacts: BTreeSet<NodeId>,
+    pub(crate) paths: Paths,
+    pub(crate) status: Status,
     /// What a host without heartbeats has been told by the others.
     hearsay: Failed,
     hearsay_generation: Generation,
@@ -116,21 +137,25 @@ pub(crate) struct Process {
 }
 
 impl Process {
-    pub(crate) fn new(host: usize, role: MemberRole, data_plane: Option<DataPlane>) -> Self {
+    pub(crate) fn new(disk: &Disk, role: MemberRole, data_plane: Option<DataPlane>) -> Self {
+        let me = disk.identity.unwrap().member;
         Self {
-            me: site::id(host),
+            me,
             role,
             member: if data_plane.is_some() { Member::default() } else { Member::witness() },
             next_turn: u64::MAX,
             heartbeats: Vec::new(),
             orders: Vec::new(),
             overview: Arc::default(),
-            coordinator: Coordinator::new(site::id(host)),
-            state: None,
+            coordinator: Coordinator::new(me),
+            state: disk.store.clone(),
+            followed: None,
             is_registering: false,
             incarnation: None,
             has_begun: false,
             contacts: BTreeSet::new(),
+            paths: Paths::new(me),
+            status: Status::default(),
             hearsay: Failed::default(),
             hearsay_generation: Generation(0),
             data_plane,
@@ -141,22 +166,41 @@ impl Process {
         match task {
             Task::Turn if io.now >= self.next_turn => self.turn(io),
             Task::Turn => {}
-            Task::Heartbeat(heartbeat) => {
-                self.heartbeats.push(*heartbeat);
-                self.wake(io, io.now);
-            }
-            Task::Digests(frames) => io.outputs.push(Output::Tell(member::Event::Digests(frames))),
+            Task::Datagram(datagram) => self.receive(io, *datagram),
+            Task::Notice(notice) => self.paths.hear_notice(self.state.as_deref(), &notice),
             Task::Answer(_) if self.incarnation.is_some() => {
                 self.coordinate(io, coordinator::Event::Answered);
             }
             Task::Answer(index) => {
                 (self.incarnation, self.is_registering) = (index.map(Incarnation), false);
             }
+            Task::Joined(identity) => {
+                (self.me, self.coordinator) = (identity.member, Coordinator::new(identity.member));
+                (self.state, self.incarnation, self.paths) = (None, None, Paths::new(self.me));
+                (self.is_registering, self.has_begun) = (false, false);
+                if let Some(data_plane) = &mut self.data_plane {
+                    data_plane.claims.join(identity);
+                }
+            }
             task => match (&mut self.data_plane, task) {
                 (Some(data_plane), task) => data_plane.run(io, task),
                 (None, Task::Stop) => io.soon(0, 1000, Task::Exit),
                 (None, _) => {}
             },
+        }
+    }
+
+    fn receive(&mut self, io: &mut Io<'_>, datagram: Datagram) {
+        if self.paths.is_copy(&datagram) {
+            return;
+        }
+        match datagram.message {
+            Message::Heartbeat(heartbeat) => {
+                self.tell(io, member::Event::Heard(heartbeat.from, datagram.path));
+                self.heartbeats.push(*heartbeat);
+            }
+            Message::Digests(frames) => self.tell(io, member::Event::Digests(frames)),
+            Message::TrunkReport(report) => self.run(io, Task::TrunkReport(report)),
         }
     }
 
@@ -181,11 +225,12 @@ impl Process {
             for action in self.member.handle(io.own, event) {
                 match (action, &mut self.data_plane) {
                     (member::Action::Send(heartbeat), _) => {
-                        io.outputs.push(Output::Send(heartbeat.to, Task::Heartbeat(heartbeat)));
+                        self.paths.send(io, heartbeat.to, Message::Heartbeat(heartbeat));
                     }
                     (member::Action::SendDigests(to, frames), _) => {
-                        let send = |to| Output::Send(to, Task::Digests(frames.clone()));
-                        io.outputs.extend(to.into_iter().map(send));
+                        for member in to {
+                            self.paths.send(io, member, Message::Digests(frames.clone()));
+                        }
                     }
                     (member::Action::Show(overview), _) => self.overview = overview,
                     (member::Action::Deliver(frames), Some(plane)) => {
@@ -208,7 +253,7 @@ impl Process {
         if let Some((_, state)) = &around.log {
             self.state = Some(Arc::clone(state));
             if self.incarnation.is_none() && !std::mem::replace(&mut self.is_registering, true) {
-                io.outputs.push(Output::Propose(replicated::Action::Begin(self.me)));
+                io.outputs.push(Output::Propose(Box::new(replicated::Action::Begin(self.me))));
             }
         }
         if let Some(state) = self.state.clone() {
@@ -219,9 +264,13 @@ impl Process {
         }
     }
 
-    fn follow(&mut self, io: &mut Io<'_>, state: &Replicated, around: &Surroundings) {
+    fn follow(&mut self, io: &mut Io<'_>, state: &Arc<Replicated>, around: &Surroundings) {
         let contacts = coordinator::contacts(state, &self.overview);
-        if contacts != self.contacts {
+        let is_new =
+            self.followed.replace(Arc::clone(state)).is_none_or(|old| !Arc::ptr_eq(&old, state));
+        if is_new || contacts != self.contacts {
+            let paths = self.paths.configure(state, &contacts);
+            self.tell(io, member::Event::Paths(paths));
             self.contacts.clone_from(&contacts);
             self.tell(io, member::Event::Contacts(contacts));
         }
@@ -233,7 +282,9 @@ impl Process {
             if std::mem::replace(&mut self.hearsay_generation, generation) != generation {
                 self.hearsay.members.clear();
             }
-            let failed = self.hearsay.as_told(generation, around.gossip.iter());
+            let failed = self
+                .hearsay
+                .as_told(generation, around.gossip.iter().chain(self.paths.notices.told()));
             if std::mem::replace(&mut self.hearsay, failed.clone()) != failed {
                 self.tell(io, member::Event::Order(Order::Failed(failed)));
             }
@@ -242,6 +293,7 @@ impl Process {
         if !std::mem::replace(&mut self.has_begun, true) {
             self.tell(io, member::Event::Begin(self.me, incarnation));
         }
+        self.paths.notify(io, state, &self.overview);
         let (overview, leader) = (Arc::clone(&self.overview), around.log.as_ref().map(|log| log.0));
         self.coordinate(io, coordinator::Event::Review { state, overview: &overview, leader });
     }
@@ -251,7 +303,8 @@ impl Process {
             match action {
                 coordinator::Action::Tell(order) => self.tell(io, member::Event::Order(order)),
                 coordinator::Action::Propose(assignment) => {
-                    io.outputs.push(Output::Propose(replicated::Action::Grant(assignment)));
+                    io.outputs
+                        .push(Output::Propose(Box::new(replicated::Action::Grant(assignment))));
                 }
                 coordinator::Action::Impossible(error) => panic!("{error}"),
             }

@@ -1,10 +1,12 @@
 //! The simulated site: two gateways, a witness or a third gateway, and a host with VMs only.
 
 use std::fmt::Write as _;
+use std::net::IpAddr;
 use std::sync::Arc;
 
 use bridge_model::election;
-use bridge_model::replicated::{Member, MemberRole, Members, NodeId, Replicated, WallTime};
+use bridge_model::replicated::{Member, MemberRole, NodeId, WallTime};
+use bridge_model::topology::Topology;
 use bridge_model::types::{InterfaceId, Name, VlanId};
 
 use crate::faults::Plan;
@@ -12,8 +14,13 @@ use crate::faults::Plan;
 pub(crate) const HOSTS: usize = 4;
 /// Hosts from this index on have no vote.
 pub(crate) const VOTERS: usize = 3;
+/// The witness, or the third gateway.
+pub(crate) const WITNESS: usize = 2;
+/// The place of the VMs behind an external VTEP. It is free in the layouts that have one.
+pub(crate) const EXTERNAL: usize = WITNESS;
 pub(crate) const INTERFACES: [&str; 4] = ["vm0", "vm1", "trunk", "underlay"];
 pub(crate) const TRUNK: InterfaceId = InterfaceId(2);
+pub(crate) const UNDERLAY: InterfaceId = InterfaceId(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Layout {
@@ -29,13 +36,41 @@ pub(crate) enum Layout {
     Single,
 }
 
+/// What decides that a silent gateway has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Arbitration {
+    /// A majority of three voters.
+    Majority,
+    /// Nothing: the site has no witness.
+    None,
+    /// The site has no witness, and sets `failoverWithoutWitness`.
+    Silence,
+}
+
 impl Layout {
+    /// A member that has never run.
+    pub(crate) fn member(self, id: NodeId) -> Member {
+        Member {
+            id,
+            name: name(index(id)),
+            role: self.role(index(id)),
+            address: String::new(),
+            key: [1; 32],
+            joined: WallTime(0),
+            incarnation: 0,
+        }
+    }
+
     pub(crate) const fn role(self, host: usize) -> MemberRole {
         match (host, self) {
             (0 | 1, _) | (2, Self::Trio) => MemberRole::Gateway,
             (2, _) => MemberRole::Witness,
             _ => MemberRole::Host,
         }
+    }
+
+    pub(crate) fn trunk(self, host: usize) -> Name {
+        if self == Self::Mlag { "t" } else { ["t0", "t1", "t2"][host] }.parse().unwrap()
     }
 
     /// The hosts that have a trunk.
@@ -57,8 +92,17 @@ pub(crate) const fn id(host: usize) -> NodeId {
     NodeId(host as u64 + 1)
 }
 
+/// A host that joins again gets a number that is higher by a multiple of [`HOSTS`].
 pub(crate) fn index(id: NodeId) -> usize {
-    usize::try_from(id.0 - 1).unwrap()
+    usize::try_from(id.0 - 1).unwrap() % HOSTS
+}
+
+pub(crate) fn vtep(host: usize) -> IpAddr {
+    [192, 0, 2, u8::try_from(host + 1).unwrap()].into()
+}
+
+pub(crate) fn index_at(address: IpAddr) -> usize {
+    (0..HOSTS).find(|host| vtep(*host) == address).unwrap()
 }
 
 pub(crate) fn name(host: usize) -> Name {
@@ -76,30 +120,25 @@ pub(crate) fn vids() -> [VlanId; 2] {
     [0, 1].map(|at| VlanId::all().skip(9).find(|vid| wins(at, *vid)).unwrap())
 }
 
-/// The replicated state of a cluster whose members have never run.
-pub(crate) fn state(plan: &Plan) -> Replicated {
-    let topology = bridge_model::site::parse("site.yaml", &text(plan)).unwrap();
-    let member = |host| Member {
-        id: id(host),
-        name: name(host),
-        role: plan.layout.role(host),
-        address: String::new(),
-        key: [1; 32],
-        joined: WallTime(0),
-        incarnation: 0,
-    };
-    let members = Members::new((0..HOSTS).map(member), []);
-    Replicated { topology: Arc::new(topology), members, ..Replicated::default() }
+pub(crate) fn vlan(vid: VlanId) -> usize {
+    usize::from(vid != vids()[0])
 }
 
-fn text(plan: &Plan) -> String {
+/// The site, with the trunks of these `gateways`.
+pub(crate) fn topology(plan: &Plan, gateways: &[usize]) -> Arc<Topology> {
+    Arc::new(bridge_model::site::parse("site.yaml", &text(plan, gateways)).unwrap())
+}
+
+fn text(plan: &Plan, gateways: &[usize]) -> String {
     let (layout, timers, probes) = (plan.layout, plan.timers, plan.class.has_probes());
     let [a, b] = vids();
     let (mut hosts, mut names, mut ports) = (String::new(), String::new(), String::new());
     for host in layout.forwarding_hosts() {
-        let ip = format!("192.0.2.{}", host + 1);
+        let ip = vtep(host);
+        let is_sibling = plan.has_anycast() && gateways.contains(&host);
+        let anycast = if is_sibling { ", anycastVtep: 203.0.113.1" } else { "" };
         let link = format!("{{interface: underlay, addresses: [{ip}/24]}}");
-        write!(hosts, "{{name: h{host}, vtep: {ip}, underlay: [{link}]}},").unwrap();
+        write!(hosts, "{{name: h{host}, vtep: {ip}, underlay: [{link}]{anycast}}},").unwrap();
         write!(names, "h{host},").unwrap();
         for at in 0..2 {
             write!(
@@ -114,7 +153,7 @@ fn text(plan: &Plan) -> String {
             "{{name: t{host}, gatewayBridge: gw, host: h{host}, interface: trunk, allowed: [{a}, {b}]}}"
         )
     };
-    let mut trunks = layout.gateways().map(trunk).collect::<Vec<_>>().join(",");
+    let mut trunks = gateways.iter().map(trunk).collect::<Vec<_>>().join(",");
     let (mut mode, mut lags) =
         (if layout == Layout::Stp { "stp-transparent" } else { "lease" }, "");
     if layout == Layout::Mlag {
@@ -123,6 +162,11 @@ fn text(plan: &Plan) -> String {
             "{name: bond, members: [{host: h0, interface: trunk}, {host: h1, interface: trunk}]}";
         trunks = format!("{{name: t, gatewayBridge: gw, lag: bond, allowed: [{a}, {b}]}}");
     }
+    let tunnels = plan.has_anycast().then(|| {
+        format!("{{name: x{EXTERNAL}, zone: dc, remote: 192.0.2.99, bridges: [b0, b1], sendsTo: anycast}}")
+    });
+    let (tunnels, on_silence) =
+        (tunnels.unwrap_or_default(), plan.arbitration == Arbitration::Silence);
     let interval = timers.heartbeat_interval().as_millis();
     let multiplier = timers.lease().as_millis() / interval;
     format!(
@@ -130,7 +174,8 @@ fn text(plan: &Plan) -> String {
 tunnelZones: [{{name: dc, kind: vxlan, hosts: [{names}]}}]
 bridges: [{{name: b0, vni: 5000}}, {{name: b1, vni: 5001}}]
 accessPorts: [{ports}]
-gatewayBridges: [{{name: gw, mode: {mode}, trunkProbes: {probes}}}]
+gatewayBridges: [{{name: gw, mode: {mode}, trunkProbes: {probes}, failoverWithoutWitness: {on_silence}}}]
+tunnels: [{tunnels}]
 lags: [{lags}]
 trunks: [{trunks}]
 vlanLinks: [{{gatewayBridge: gw, vid: {a}, bridge: b0}}, {{gatewayBridge: gw, vid: {b}, bridge: b1}}]

@@ -59,12 +59,10 @@ pub(crate) struct Switch {
 }
 
 impl Switch {
-    /// The ports by which a frame leaves, of those that are up.
-    pub(crate) fn forward(&mut self, from: usize, frame: Frame, mut up: Vec<usize>) -> Vec<usize> {
+    /// The port of the destination; `None`: the frame is flooded.
+    pub(crate) fn learn_and_look_up(&mut self, from: usize, frame: Frame) -> Option<usize> {
         self.macs.insert((frame.vlan, frame.source), from);
-        let known = self.macs.get(&(frame.vlan, frame.destination));
-        up.retain(|port| *port != from && known.is_none_or(|known| known == port));
-        up
+        self.macs.get(&(frame.vlan, frame.destination)).copied()
     }
 
     pub(crate) fn lose_carrier(&mut self, port: usize) {
@@ -92,6 +90,12 @@ impl Ledger {
         copies[place(source)] = u8::from(destination == BROADCAST);
         self.0.push(Sent { frame, at, copies });
         frame
+    }
+
+    /// A frame that has arrived three times has shown a loop, and need not go round any longer.
+    pub(crate) fn is_looping(&self, frame: Frame) -> bool {
+        frame.number > 0
+            && self.0[frame.number as usize - 1].copies.iter().any(|copies| *copies > 2)
     }
 
     pub(crate) fn arrive(&mut self, at: usize, frame: Frame) {

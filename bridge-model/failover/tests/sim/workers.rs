@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use bridge_model::compile::{Class, MemberRoute, Numbering, Redirect, Tables, TaggedClasses};
 use bridge_model::switchover::{Copies, Seen, Sight};
+use bridge_model::topology::SendsTo;
 use bridge_model::types::{Epoch, Fid, MemberId, PeerId, SegmentId, VlanId};
 use failover::gateway::{Cell, NEVER};
 
@@ -46,6 +47,19 @@ struct Inside<'a> {
     from: MemberId,
     by_tunnel: Option<usize>,
     mark: Mark,
+}
+
+impl Inside<'_> {
+    /// Whether the frame came to the anycast address, and `to` leads to another gateway with that address.
+    fn is_for_sibling(&self, to: MemberId) -> bool {
+        let (image, peers) = (self.image, &self.image.tables.underlay.peers);
+        let MemberRoute::Tunnel { peer, .. } = image.route(self.fid, to) else { return false };
+        peers[peer.index()].is_sibling
+            && self
+                .by_tunnel
+                .and_then(|host| image.peer(host))
+                .is_some_and(|sender| peers[sender.index()].sends_to == SendsTo::Anycast)
+    }
 }
 
 /// A copy for the relay.
@@ -165,8 +179,14 @@ impl Workers {
             _ if to == from => {}
             MemberRoute::Tunnel { peer, .. } if by_tunnel.is_some() => {
                 let redirect = image.tables.fids[fid.index()].members[to.index()].redirect;
-                let is_back = by_tunnel.and_then(|host| image.peer(host)) == Some(peer);
-                if redirect != Redirect::Never && mark == Mark::default() && !is_back {
+                let sender = by_tunnel.and_then(|host| image.peer(host)).unwrap();
+                let counts = match redirect {
+                    _ if inside.is_for_sibling(to) => true,
+                    Redirect::Never => false,
+                    Redirect::FromHosts => image.tables.underlay.peers[sender.index()].is_host,
+                    Redirect::FromAll => true,
+                };
+                if counts && mark == Mark::default() && sender != peer {
                     let mark = Mark { is_redirected: true, ..mark };
                     return self.send(io, Inside { mark, ..inside }, to);
                 }
@@ -187,6 +207,12 @@ impl Workers {
         for &to in &image.tables.fids[fid.index()].flood {
             if to != from && !(by_tunnel.is_some() && is_tunnel(to)) {
                 self.send(io, flooded, to);
+            } else if inside.is_for_sibling(to) {
+                self.send(
+                    io,
+                    Inside { mark: Mark { is_redirected: true, ..flooded.mark }, ..inside },
+                    to,
+                );
             }
         }
     }

@@ -1,0 +1,109 @@
+//! A host's disk, and the ways in which it can be wrong at a start.
+
+use std::sync::Arc;
+
+use bridge_model::replicated::{NodeId, Replicated};
+use bridge_model::topology::Topology;
+
+use crate::faults::Kind;
+use crate::world::World;
+
+/// The keys and the member number of a host.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct Identity {
+    /// An index into [`World::clusters`].
+    pub(crate) cluster: usize,
+    pub(crate) member: NodeId,
+}
+
+#[derive(Clone, Debug)]
+pub(crate) struct Disk {
+    /// The host that the node file names.
+    pub(crate) name: usize,
+    pub(crate) site: Arc<Topology>,
+    /// `None`: the next start founds a cluster.
+    pub(crate) identity: Option<Identity>,
+    /// The state in the Raft store; `None`: the store is damaged.
+    pub(crate) store: Option<Arc<Replicated>>,
+    pub(crate) needs_lease: bool,
+    pub(crate) is_alone: bool,
+    /// The list of recent MACs has the VMs of the host that is no gateway.
+    pub(crate) has_recent_macs: bool,
+}
+
+impl Disk {
+    /// A node file and a site file, without a state folder.
+    pub(crate) const fn new(name: usize, site: Arc<Topology>) -> Self {
+        Self {
+            name,
+            site,
+            identity: None,
+            store: None,
+            needs_lease: false,
+            is_alone: false,
+            has_recent_macs: false,
+        }
+    }
+}
+
+/// A write of a file beside the Raft store.
+#[derive(Debug)]
+pub(crate) enum Write {
+    Site(Arc<Topology>),
+    NeedsLease(bool),
+    Alone(bool),
+    RecentMacs,
+}
+
+impl World {
+    /// The disk of `host`, to be changed. Its present content becomes a backup.
+    pub(crate) fn disk_mut(&mut self, host: usize) -> &mut Disk {
+        let host = &mut self.hosts[host];
+        host.backups.push(host.disk.clone());
+        &mut host.disk
+    }
+
+    pub(crate) fn write(&mut self, host: usize, write: Write) {
+        let (is_full, is_hung) =
+            (self.has(host, &[Kind::FullDisk]), self.has(host, &[Kind::HungDisk]));
+        // A note is cleared by deleting its file, which needs no space.
+        let needs_space = !matches!(write, Write::NeedsLease(false) | Write::Alone(false));
+        if is_hung || is_full && needs_space {
+            return;
+        }
+        let disk = self.disk_mut(host);
+        match write {
+            Write::Site(site) => disk.site = site,
+            Write::NeedsLease(needs_lease) => disk.needs_lease = needs_lease,
+            Write::Alone(is_alone) => disk.is_alone = is_alone,
+            Write::RecentMacs => disk.has_recent_macs = true,
+        }
+    }
+
+    /// The disk of `host` at any time so far.
+    fn any_backup(&mut self, host: usize) -> Disk {
+        let host = &self.hosts[host];
+        let all: Vec<&Disk> = host.backups.iter().chain([&host.disk]).collect();
+        self.random.pick(&all).clone()
+    }
+
+    /// Gives a host that is off the disk that `kind` describes.
+    pub(crate) fn replace_disk(&mut self, host: usize, kind: Kind) {
+        let (own, other) = (self.hosts[host].disk.clone(), usize::from(host == 0));
+        *self.disk_mut(host) = match kind {
+            Kind::EmptyDisk => Disk::new(host, own.site),
+            Kind::OldDisk => self.any_backup(host),
+            Kind::ClonedState => Disk { name: host, ..self.any_backup(other) },
+            Kind::ClonedDisk => self.any_backup(other),
+            Kind::TornDisk => Disk {
+                site: self.any_backup(host).site,
+                needs_lease: self.any_backup(host).needs_lease,
+                is_alone: self.any_backup(host).is_alone,
+                store: own.store.filter(|_| self.random.pick(&[true, false])),
+                ..own
+            },
+            Kind::Refound => Disk { identity: None, store: None, ..own },
+            _ => own,
+        };
+    }
+}

@@ -1,0 +1,101 @@
+//! Who forwards each VLAN by true time, and when two hosts do.
+
+use std::ops::Range;
+
+use failover::gateway::NEVER;
+
+use crate::faults::{Class, Kind, POWER_OFF};
+use crate::site::{Arbitration, HOSTS};
+use crate::support::MS;
+use crate::world::World;
+
+/// A VLAN has got another forwarder.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Move {
+    pub(crate) at: u64,
+    pub(crate) vlan: usize,
+    pub(crate) to: usize,
+}
+
+#[derive(Debug, Default)]
+pub(crate) struct Forwarders {
+    pub(crate) moves: Vec<Move>,
+    /// The first time that a VLAN had two forwarders, other than in a split brain.
+    pub(crate) overlap: Option<String>,
+    /// When VLANs had two forwarders within the first limit of `docs/design/claims.md`.
+    pub(crate) split_brains: Vec<Range<u64>>,
+    /// For each pair of gateways: until when they may not know of each other.
+    apart_until: [[u64; HOSTS]; HOSTS],
+}
+
+impl World {
+    /// Notes until when a host forwards, and whether another one does too.
+    pub(crate) fn judge(&mut self, host: usize) {
+        for vlan in 0..2 {
+            let until =
+                self.data_plane(host).map_or(0, |plane| match plane.workers.forwards_until(vlan) {
+                    NEVER => u64::MAX,
+                    until => self.hosts[host].clock.when(until),
+                });
+            let before = std::mem::replace(&mut self.hosts[host].forwards_until[vlan], until);
+            if (before > self.now) != (until > self.now) {
+                let verb = if until > self.now { "forwards" } else { "stops" };
+                self.note(format!("h{host}: {verb} VLAN {vlan}"));
+            }
+            if until <= self.now {
+                continue;
+            }
+            let moves = &mut self.forwarders.moves;
+            if before <= self.now
+                && moves.iter().rfind(|one| one.vlan == vlan).is_none_or(|last| last.to != host)
+            {
+                moves.push(Move { at: self.now, vlan, to: host });
+            }
+            for other in (0..HOSTS).filter(|other| *other != host) {
+                if self.forwards(other, vlan) {
+                    self.note_overlap(host, other, vlan);
+                }
+            }
+        }
+    }
+
+    pub(crate) fn forwards(&self, host: usize, vlan: usize) -> bool {
+        self.hosts[host].forwards_until[vlan] > self.now
+    }
+
+    fn note_overlap(&mut self, host: usize, other: usize, vlan: usize) {
+        let (now, may_split) = (self.now, self.may_split());
+        let Forwarders { overlap, split_brains, apart_until, .. } = &mut self.forwarders;
+        if !may_split || now >= apart_until[host][other] {
+            overlap.get_or_insert_with(|| {
+                format!("h{host} and h{other} forward VLAN {vlan} at {} ms", now / MS)
+            });
+        } else if let Some(last) = split_brains.last_mut().filter(|last| last.contains(&now)) {
+            last.end = now + 11 * MS;
+        } else {
+            // Frames are under way, and the next look may be a tick away.
+            split_brains.push(now - 2 * MS..now + 11 * MS);
+        }
+    }
+
+    /// With a witness and intact disks, no loss of paths excuses two forwarders.
+    fn may_split(&self) -> bool {
+        match self.plan.arbitration {
+            Arbitration::Majority => self.plan.class == Class::WrongDiskAndOther,
+            Arbitration::None => self.plan.has(&POWER_OFF) || self.plan.has(&[Kind::Stop]),
+            Arbitration::Silence => true,
+        }
+    }
+
+    /// Running gateways that regain contact have a round of claims and some compiles to end a conflict.
+    pub(crate) fn note_contacts(&mut self, host: usize) {
+        let round = u64::try_from(self.plan.timing().claim_hold().as_nanos()).unwrap() / 5;
+        for other in self.plan.layout.gateways() {
+            if self.is_running(other) && !self.are_in_contact(host, other) {
+                let (apart_until, until) =
+                    (&mut self.forwarders.apart_until, self.now + round + 100 * MS);
+                (apart_until[host][other], apart_until[other][host]) = (until, until);
+            }
+        }
+    }
+}

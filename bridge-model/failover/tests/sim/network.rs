@@ -1,0 +1,212 @@
+//! Three separate networks: management, the underlay, and the switch between the trunks.
+
+use std::rc::Rc;
+
+use failover::claims::{Destination, Source};
+use failover::probing::Probe;
+
+use crate::disk::Identity;
+use crate::faults::Kind;
+use crate::process::Task;
+use crate::site::{self, EXTERNAL, HOSTS, Layout, VOTERS};
+use crate::support::MS;
+use crate::traffic::{BROADCAST, FABRIC, Frame};
+use crate::workers::{Ingress, Mark};
+use crate::world::{Happening, World};
+
+/// How long BFD takes to declare a peer down.
+const BFD_DETECTION: u64 = 300 * MS;
+
+impl World {
+    /// A clone uses the addresses of the original, so nothing reaches it by IP.
+    fn has_own_address(&self, host: usize) -> bool {
+        self.hosts[host].disk.name == host
+    }
+
+    fn is_partitioned(&self, from: usize, to: usize) -> bool {
+        self.has(from, &[Kind::Partition, Kind::Mute])
+            || self.has(to, &[Kind::Partition, Kind::Deaf])
+    }
+
+    pub(crate) fn management_passes(&self, from: usize, to: usize) -> bool {
+        let is_attached = |host| self.has_own_address(host) && !self.has(host, &[Kind::Management]);
+        is_attached(from) && is_attached(to) && !self.is_partitioned(from, to)
+    }
+
+    pub(crate) fn has_underlay(&self, host: usize) -> bool {
+        self.is_running(host)
+            && self.has_own_address(host)
+            && !self.has(host, &[Kind::Dark, Kind::Blackhole])
+    }
+
+    pub(crate) fn share_key(&self, one: usize, other: usize) -> bool {
+        let cluster =
+            |host: usize| self.hosts[host].disk.identity.map(|Identity { cluster, .. }| cluster);
+        cluster(one) == cluster(other)
+    }
+
+    /// Whether a claim of either host reaches the other in a way that the receiver can verify.
+    pub(crate) fn are_in_contact(&self, one: usize, other: usize) -> bool {
+        let by_management =
+            self.management_passes(one, other) && self.management_passes(other, one);
+        let by_trunk =
+            self.plan.layout != Layout::Mlag && self.has_trunk(one) && self.has_trunk(other);
+        self.has_underlay(one) && self.has_underlay(other)
+            || self.share_key(one, other) && (by_management || by_trunk)
+    }
+
+    /// Delivers a datagram that is sealed with the sender's key.
+    fn deliver(&mut self, from: usize, to: usize, task: Task) {
+        let is_lost = self.has(from, &[Kind::Loss]) && self.random.below(5) == 0;
+        if self.share_key(from, to) && !is_lost {
+            self.transmit(Happening::Task(to, None, task));
+        }
+    }
+
+    pub(crate) fn send_by_management(&mut self, from: usize, to: usize, task: Task) {
+        if self.management_passes(from, to) {
+            self.deliver(from, to, task);
+        }
+    }
+
+    pub(crate) fn send_by_underlay(&mut self, from: usize, to: usize, task: Task) {
+        if self.has_underlay(from) && self.has_underlay(to) && !self.is_partitioned(from, to) {
+            self.deliver(from, to, task);
+        }
+    }
+
+    pub(crate) fn send_claim(&mut self, from: usize, to: &Destination, payload: Rc<[u8]>) {
+        match to {
+            Destination::Management(host) => {
+                let to = site::index_of(host);
+                self.send_by_management(from, to, Task::Claim(Source::Management, payload));
+            }
+            Destination::Underlay(address) => {
+                let to = site::index_at(*address);
+                if self.has_underlay(from) && self.has_underlay(to) {
+                    let task = Task::Claim(Source::Underlay(site::vtep(from)), payload);
+                    self.transmit(Happening::Task(to, None, task));
+                }
+            }
+            Destination::Trunk(_, vid) => {
+                let vlan = site::vlan(*vid);
+                self.flood_claim(from, vlan, &payload);
+                self.trunk_claims.push((vlan, payload));
+            }
+        }
+    }
+
+    pub(crate) fn is_external(&self, place: usize) -> bool {
+        self.plan.has_anycast() && place == EXTERNAL
+    }
+
+    pub(crate) fn tunnel(&mut self, from: usize, to: usize, mark: Mark, frame: Frame) {
+        if !self.is_external(from) && !self.has_underlay(from) {
+            return;
+        }
+        if self.is_external(to) {
+            self.ledger.arrive(to, frame);
+        } else if self.has_underlay(to) {
+            self.transmit(Happening::Task(
+                to,
+                None,
+                Task::Frame(Ingress::Tunnel(from, mark), frame),
+            ));
+        }
+    }
+
+    /// The underlay routes the anycast address to any gateway that it reaches and that is not drained.
+    pub(crate) fn send_to_anycast(&mut self, frame: Frame) {
+        let is_next_hop = |host: &usize| self.has_underlay(*host) && !self.is_drained(*host);
+        let next_hops: Vec<usize> = self.plan.layout.gateways().filter(is_next_hop).collect();
+        let gateway = (!next_hops.is_empty()).then(|| self.random.pick(&next_hops));
+        for to in
+            gateway.into_iter().chain((VOTERS..HOSTS).filter(|_| frame.destination == BROADCAST))
+        {
+            self.tunnel(EXTERNAL, to, Mark::default(), frame);
+        }
+    }
+
+    /// The two ends of a session come up at different times, further apart where threads may be late.
+    pub(crate) fn bfd(&mut self, host: usize, peer: usize) -> bool {
+        let works = self.has_underlay(host) && self.has_underlay(peer);
+        let (is_up, follows_at) = &mut self.hosts[host].bfd[peer];
+        if *is_up == works {
+            *follows_at = None;
+            return works;
+        }
+        let delay = if works {
+            self.plan.scaled(self.random.pick(&[0, 250])) + self.random.below(50 * MS)
+        } else {
+            BFD_DETECTION
+        };
+        if self.now >= *follows_at.get_or_insert(self.now + delay) {
+            *is_up = works;
+        }
+        *is_up
+    }
+
+    /// The link watchdog takes the trunk of a dead process down.
+    pub(crate) fn has_trunk(&self, host: usize) -> bool {
+        let is_gateway = self.plan.layout.gateways().contains(&host);
+        is_gateway && self.is_running(host) && !self.has(host, &[Kind::Trunk])
+    }
+
+    pub(crate) fn lose_carrier(&mut self, host: usize) {
+        if self.plan.layout != Layout::Mlag {
+            self.switch.lose_carrier(host);
+        }
+    }
+
+    pub(crate) fn flood_probe(&mut self, from: usize, probe: Probe) {
+        for host in self.receivers(from, site::vlan(probe.vid), None) {
+            self.transmit(Happening::Task(host, None, Task::Probe(probe)));
+        }
+    }
+
+    pub(crate) fn flood_claim(&mut self, from: usize, vlan: usize, payload: &Rc<[u8]>) {
+        for host in self.receivers(from, vlan, None) {
+            let trunk = self.plan.layout.trunk(self.hosts[host].disk.name);
+            let task = Task::Claim(Source::Trunk(trunk, site::vids()[vlan]), Rc::clone(payload));
+            self.transmit(Happening::Task(host, None, task));
+        }
+    }
+
+    pub(crate) fn switch(&mut self, from: usize, frame: Frame) {
+        if !self.switch_takes(from, frame.vlan) || self.ledger.is_looping(frame) {
+            return;
+        }
+        let known = self.switch.learn_and_look_up(self.switch_port(from), frame);
+        if from != FABRIC && known.is_none_or(|port| port == FABRIC) {
+            self.ledger.arrive(FABRIC, frame);
+        }
+        for host in self.receivers(from, frame.vlan, known) {
+            self.transmit(Happening::Task(host, None, Task::Frame(Ingress::Trunk, frame)));
+        }
+    }
+
+    /// In mode `mlag` all trunks are one port of the switch, which is numbered 0.
+    fn switch_port(&self, place: usize) -> usize {
+        if self.plan.layout == Layout::Mlag && place != FABRIC { 0 } else { place }
+    }
+
+    fn switch_takes(&self, from: usize, vlan: usize) -> bool {
+        from == FABRIC || self.has_trunk(from) && self.port_takes(from, vlan)
+    }
+
+    /// The hosts to which the switch sends a frame: by the `known` port, or else by all.
+    fn receivers(&mut self, from: usize, vlan: usize, known: Option<usize>) -> Vec<usize> {
+        let is_lag = self.plan.layout == Layout::Mlag;
+        let receives = |&host: &usize| {
+            let port = self.switch_port(host);
+            port != self.switch_port(from)
+                && known.is_none_or(|known| known == port)
+                && self.has_trunk(host)
+                && self.port_delivers(from, host, vlan)
+                && (!is_lag || self.data_plane(host).is_some_and(|plane| plane.hold.is_none()))
+        };
+        let is_taken = self.switch_takes(from, vlan);
+        let hosts: Vec<usize> = (0..HOSTS).filter(|host| is_taken && receives(host)).collect();
+        if is_lag && !hosts.is_empty() { vec![self.random.pick(&hosts)] } else { hosts }
+    }
+}

@@ -1,0 +1,274 @@
+//! The plans of the classes that go beyond the leases: shared switches, disks, membership, and sites without a majority.
+
+use crate::faults::Kind::{
+    Blackhole, ClonedDisk, ClonedState, Crash, Dark, DeleteOtherTrunks, DeleteTrunk, Drain,
+    EmptyDisk, Forgery, ForwardAlone, FullDisk, HungDisk, Join, Management, ManagementSwitch,
+    OldDisk, Pause, Refound, Remove, Stop, TornDisk, Trunk, TrunkSwitch, UnderlaySwitch,
+};
+use crate::faults::{Class, Fault, Kind, Plan, Promise, Trigger};
+use crate::site::{Arbitration, Layout, WITNESS};
+use crate::support::{MS, Random};
+
+const SWITCHES: [Kind; 3] = [ManagementSwitch, UnderlaySwitch, TrunkSwitch];
+const WRONG_DISKS: [Kind; 5] = [EmptyDisk, OldDisk, TornDisk, ClonedState, ClonedDisk];
+const OF_A_GATEWAY: [Kind; 8] = [Crash, Stop, Pause, Management, Trunk, Dark, Blackhole, Drain];
+
+/// Writes the faults of a plan in the order of their beginning. Times are milliseconds on the default timers.
+pub(crate) struct Script<'a> {
+    plan: &'a mut Plan,
+    random: &'a mut Random,
+    now: u64,
+    /// The first two gateways, in any order.
+    one: usize,
+    other: usize,
+}
+
+impl<'a> Script<'a> {
+    pub(crate) fn write(plan: &'a mut Plan, random: &'a mut Random) {
+        let (one, now) = (random.pick(&[0, 1]), plan.ready() + random.below(200 * MS));
+        let mut script = Self { plan, random, now, one, other: 1 - one };
+        match script.plan.class {
+            Class::NoManagement => script.lasting_or_passing(&[ManagementSwitch], 0),
+            Class::NoManagementAndOther => script.fail_over_without_management(),
+            Class::Switches => script.switches(),
+            Class::WrongDisk => script.wrong_disk(),
+            Class::WrongDiskAndOther => script.wrong_disk_and_other(),
+            Class::FullDisk => script.full_disk(),
+            Class::Forming => script.forming(),
+            Class::Shrinking => script.shrinking(),
+            Class::Refounded | Class::Alone => script.recovery(),
+            Class::TwoBoxes => script.two_boxes(),
+            Class::TwoBoxesAndThree => script.two_boxes_and_three(),
+            Class::WitnessDown => script.witness_down(),
+            Class::Forgery | Class::ForgeryAndOther => script.forgery(),
+            _ => {}
+        }
+    }
+
+    fn time(&mut self, least: u64, most: u64) -> u64 {
+        self.random.between(self.plan.scaled(least), self.plan.scaled(most))
+    }
+
+    fn wait(&mut self, least: u64, most: u64) {
+        self.now += self.time(least, most);
+    }
+
+    /// A time near that of a compile, of a round of claims, or of the hold time.
+    fn any_time(&mut self) -> u64 {
+        let most = self.random.pick(&[60, 400, 2500]);
+        self.time(15, most)
+    }
+
+    fn maybe(&mut self) -> bool {
+        self.random.pick(&[true, false])
+    }
+
+    /// Begins one of `kinds`, and returns its handle.
+    fn begin(&mut self, kinds: &[Kind], host: usize) -> usize {
+        let kind = self.random.pick(kinds);
+        self.plan.faults.push(Fault { kind, host, begin: self.now, end: None });
+        self.plan.faults.len() - 1
+    }
+
+    fn end(&mut self, fault: usize) {
+        self.plan.faults[fault].end = Some(self.now);
+    }
+
+    fn passing(&mut self, kinds: &[Kind], host: usize) {
+        let fault = self.begin(kinds, host);
+        self.plan.faults[fault].end = Some(self.now + self.any_time());
+    }
+
+    fn lasting_or_passing(&mut self, kinds: &[Kind], host: usize) {
+        if self.maybe() {
+            self.begin(kinds, host);
+        } else {
+            self.passing(kinds, host);
+        }
+    }
+
+    /// A passing fault of either gateway, some time later.
+    fn then_any(&mut self, kinds: &[Kind]) {
+        self.now += self.any_time() - self.plan.scaled(15);
+        let host = self.random.pick(&[0, 1]);
+        self.passing(kinds, host);
+    }
+
+    fn after_all(&mut self, least: u64, most: u64) {
+        self.now = self.plan.last_change();
+        self.wait(least, most);
+    }
+
+    fn maybe_two_boxes(&mut self) {
+        if self.plan.layout != Layout::Trio && self.random.below(3) == 0 {
+            self.without_witness();
+        }
+    }
+
+    fn without_witness(&mut self) {
+        self.plan.arbitration = self.random.pick(&[Arbitration::None, Arbitration::Silence]);
+        self.plan.promise = Promise::Survivor;
+    }
+
+    /// Only three gateways have a majority without the management network and a dead host.
+    fn fail_over_without_management(&mut self) {
+        self.begin(&[ManagementSwitch], 0);
+        self.wait(0, 1500);
+        let kinds = [Trunk, Stop, Crash];
+        self.begin(&kinds[..if self.plan.layout == Layout::Trio { 3 } else { 2 }], self.one);
+    }
+
+    fn switches(&mut self) {
+        self.maybe_two_boxes();
+        self.passing(&SWITCHES, 0);
+        self.then_any(&SWITCHES);
+        self.then_any(&OF_A_GATEWAY);
+    }
+
+    /// A switch does not aggregate the link of a clone, which has the LACP port number of the original.
+    fn wrong_disks(&self) -> &'static [Kind] {
+        &WRONG_DISKS[..if self.plan.layout == Layout::Mlag { 4 } else { 5 }]
+    }
+
+    fn wrong_disk(&mut self) {
+        self.maybe_two_boxes();
+        if self.maybe() {
+            self.begin(&[Management], self.one);
+        }
+        self.passing(self.wrong_disks(), self.one);
+        if self.plan.faults[0].kind == EmptyDisk {
+            self.after_all(100, 2500);
+            self.begin(&[Join], self.one);
+        }
+    }
+
+    fn wrong_disk_and_other(&mut self) {
+        self.maybe_two_boxes();
+        self.then_any(&OF_A_GATEWAY);
+        self.then_any(self.wrong_disks());
+        self.then_any(&[OF_A_GATEWAY.as_slice(), &SWITCHES].concat());
+    }
+
+    fn full_disk(&mut self) {
+        let host = self.random.pick(&[0, 1, WITNESS]);
+        let fault = self.begin(&[FullDisk, FullDisk, HungDisk], host);
+        if self.plan.faults[fault].kind == FullDisk && self.maybe() {
+            // The host cannot note that it needs a lease.
+            self.plan.faults[fault].begin = 0;
+        }
+        self.then_any(&[Trunk, Crash, Stop]);
+        self.then_any(&[Trunk, Crash, Management]);
+    }
+
+    /// A voter crashes after one of the next `steps`. It may boot without the management network.
+    fn crash_at_any_step(&mut self, steps: u64) {
+        let host = self.random.pick(&[0, 0, 1, 1, WITNESS]);
+        let begin = self.random.pick(&[0, 0, MS, 10 * MS]);
+        let boot = begin + self.any_time();
+        let mut faults = vec![Fault { kind: Crash, host, begin, end: Some(boot) }];
+        if self.maybe() {
+            faults.push(Fault {
+                kind: Management,
+                host,
+                begin,
+                end: Some(boot + self.time(500, 3000)),
+            });
+        }
+        self.plan.trigger =
+            Some(Trigger { from: self.now, steps: 1 + self.random.below(steps), faults });
+    }
+
+    fn forming(&mut self) {
+        self.crash_at_any_step(20);
+        for host in self.random.pick(&[[1, 2, 3], [2, 1, 3], [3, 1, 2]]) {
+            self.begin(&[Join], host);
+            self.wait(0, 400);
+        }
+    }
+
+    fn shrinking(&mut self) {
+        let has_trunk = self.plan.layout == Layout::Trio;
+        if self.maybe() {
+            self.begin(&[Crash, Stop], WITNESS);
+            self.wait(0, 500);
+        }
+        self.crash_at_any_step(10);
+        self.begin(&[Remove], WITNESS);
+        if has_trunk {
+            self.wait(0, 3000);
+            self.begin(&[DeleteTrunk], WITNESS);
+        }
+    }
+
+    /// Only one gateway is left, and the operator makes it forward. The others may boot later, with their old disks.
+    fn recovery(&mut self) {
+        self.maybe_two_boxes();
+        let mut lost = [self.other, WITNESS].map(|host| self.begin(&[Crash], host));
+        if self.maybe() {
+            self.passing(&[Crash], self.one);
+        }
+        self.after_all(100, 1500);
+        let mut alone = None;
+        if self.plan.class == Class::Refounded {
+            self.passing(&[Refound], self.one);
+            self.after_all(100, 1500);
+            self.begin(&[DeleteOtherTrunks], self.one);
+        } else {
+            alone = Some(self.begin(&[ForwardAlone], self.one));
+            self.wait(10, 1500);
+            if self.maybe() {
+                self.passing(&[Crash, Stop, Trunk, Pause], self.one);
+            }
+        }
+        self.after_all(100, 2000);
+        let returning = self.random.pick(&[0, 1, 2, 2]);
+        if let Some(alone) = alone.filter(|_| returning == 2 && self.maybe()) {
+            self.end(alone);
+        }
+        lost.rotate_left(self.random.pick(&[0, 1]));
+        for fault in &lost[..returning] {
+            self.end(*fault);
+            self.now += self.any_time();
+        }
+    }
+
+    /// One gateway gives its VLANs up. After its return the other may do so.
+    fn two_boxes(&mut self) {
+        self.without_witness();
+        let kinds = [Trunk, Drain, Stop, Dark, Crash];
+        let kinds = &kinds[..if self.plan.arbitration == Arbitration::Silence { 5 } else { 4 }];
+        if self.maybe() {
+            self.passing(kinds, self.other);
+            self.after_all(1500, 2000);
+        }
+        self.begin(kinds, self.one);
+    }
+
+    fn two_boxes_and_three(&mut self) {
+        self.without_witness();
+        (0..3).for_each(|_| self.then_any(&OF_A_GATEWAY));
+    }
+
+    fn witness_down(&mut self) {
+        let witness = self.begin(&[Crash, Stop, Management], WITNESS);
+        self.wait(0, 1500);
+        if self.maybe() {
+            self.begin(&[Drain], self.one);
+            self.wait(0, 1000);
+        }
+        self.lasting_or_passing(&[Stop], self.one);
+        if self.maybe() {
+            self.wait(0, 3000);
+            self.end(witness);
+        }
+    }
+
+    fn forgery(&mut self) {
+        self.maybe_two_boxes();
+        self.begin(&[Forgery], 0);
+        if self.plan.class == Class::ForgeryAndOther {
+            self.then_any(&[Stop, Crash, Drain]);
+            self.then_any(&OF_A_GATEWAY);
+        }
+    }
+}
