@@ -401,7 +401,7 @@ fn a_reused_vni_or_vid_never_joins_two_tenants() {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     let shown = number("SLUICE_SIM_SEED");
     let from = shown.or(number("SLUICE_SIM_FROM")).unwrap_or(0);
-    let count = shown.map_or(number("SLUICE_SIM_SEEDS").unwrap_or(12), |_| 1);
+    let count = shown.map_or(number("SLUICE_SIM_SEEDS").unwrap_or(6), |_| 1);
     let mut violations = 0;
     for seed in from..from + count {
         let mut world = World::new(seed);

@@ -109,7 +109,7 @@ pub struct SiteStore {
     revision: PathBuf,
     leases: Arc<Marker>,
     last_document: PathBuf,
-    marker: Arc<MarkerFile>,
+    reuse: Arc<MarkerFile>,
     known: Arc<Mutex<Known>>,
 }
 
@@ -137,7 +137,7 @@ impl SiteStore {
             revision,
             leases,
             last_document: state.join("last-document"),
-            marker: Arc::new(MarkerFile::open(state)),
+            reuse: Arc::new(MarkerFile::open(state)),
             known: Arc::default(),
         }
     }
@@ -246,7 +246,7 @@ impl SiteStore {
     }
 
     fn write_notes(&self, notes: &[Note]) -> Result<(), WriteError> {
-        self.marker.flush()?;
+        self.reuse.flush()?;
         let text: Vec<String> = notes.iter().map(Note::line).collect();
         durable::replace(&self.revision, text.concat().as_bytes())
     }

@@ -38,11 +38,11 @@ impl MarkerFile {
 impl SiteStore {
     /// The marker that was set last, in this run or an earlier one.
     pub fn reuse_marker(&self) -> Marker {
-        self.marker.wanted.lock().clone()
+        self.reuse.wanted.lock().clone()
     }
 
     /// Sets the marker that is stored with the next copy of the site.
     pub fn set_reuse_marker(&self, marker: &Marker) {
-        self.marker.wanted.lock().clone_from(marker);
+        self.reuse.wanted.lock().clone_from(marker);
     }
 }
