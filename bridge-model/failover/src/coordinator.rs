@@ -27,6 +27,8 @@ pub enum Event<'a> {
         /// The Raft leader, if one is known.
         leader: Option<NodeId>,
     },
+    /// This member follows the log without its store, and so without knowing a leader.
+    Fetching,
     /// The last proposal was committed or refused.
     Answered,
 }
@@ -122,6 +124,10 @@ impl Coordinator {
             Event::Review { state, overview, leader } => {
                 let order = self.follow_leader(now, leader).map(Action::Tell);
                 order.into_iter().chain(self.review(now, state, overview, leader)).collect()
+            }
+            Event::Fetching => {
+                self.leaderless_since = None;
+                Vec::new()
             }
             Event::Answered => {
                 self.asked = None;

@@ -205,8 +205,6 @@ pub struct Member {
     leases: Option<LeaseMachine>,
     known: Known,
     paths: Paths,
-    /// What the lease machine was told.
-    is_detached: bool,
     /// The gates that were last reported as open.
     open: BTreeSet<(Generation, GateId)>,
     failed: Failed,
@@ -261,7 +259,6 @@ impl Member {
     fn begin(&mut self, now: Duration, me: NodeId, incarnation: Incarnation) {
         self.leases = Some(LeaseMachine::new(now, me, incarnation, Timing::of));
         self.failed = Failed::default();
-        self.is_detached = false;
         self.tell(now, lease::Event::Configured(self.known.configured));
         self.tell(now, lease::Event::Contacts(self.known.contacts.clone()));
         if self.known.is_told {
@@ -388,7 +385,7 @@ impl Member {
         }
         let is_detached =
             self.known.is_leaderless || self.paths.has_just_lost_cluster(now, &self.timing());
-        if std::mem::replace(&mut self.is_detached, is_detached) != is_detached {
+        if self.leases.as_ref().is_some_and(|leases| leases.is_detached() != is_detached) {
             self.tell(now, lease::Event::Detached(is_detached));
         }
         let stalls = &mut self.stalls;

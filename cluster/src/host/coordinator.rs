@@ -16,14 +16,15 @@ use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval};
 
 use super::membership::registration::author;
+use super::resolver::Resolver;
 use super::state::Shared;
 use super::underlay::Underlay;
 use crate::leases::{Leases, Order};
 
 /// How often the releases of the members are compared.
 const FORMAT_CHECK: Duration = Duration::from_millis(500);
-/// How often host names are resolved again.
-const RESOLVE: Duration = Duration::from_secs(30);
+/// A member whose last report is younger than this can be asked for log entries.
+const REACHABLE: Duration = Duration::from_secs(2);
 
 /// Runs for as long as the host is this member, whatever becomes of its store.
 pub(super) async fn run(shared: Arc<Shared>, me: Identity, leases: Leases) {
@@ -56,13 +57,16 @@ pub(super) async fn run(shared: Arc<Shared>, me: Identity, leases: Leases) {
         }
         let state = driver.shared.newest().state;
         driver.tell_divergence();
-        driver.tell_addresses(&state).await;
+        driver.tell_addresses(&state);
         driver.follow(&state);
         driver.underlay.follow(&state);
         let overview = driver.leases.overview();
         driver.share_failures(&overview);
         if driver.told.has_begun {
             let leader = driver.shared.status().leader;
+            if leader.is_none() && driver.is_fetching(&state) {
+                driver.handle(Event::Fetching);
+            }
             driver.handle(Event::Review { state: &state, overview: &overview, leader });
         }
     }
@@ -98,9 +102,8 @@ struct Told {
     has_begun: bool,
     is_diverged: Option<bool>,
     addresses: BTreeMap<NodeId, Vec<String>>,
-    resolved: Option<Instant>,
-    /// The last answer for each address. It outlasts a name server on a network that has failed.
-    lookups: BTreeMap<String, SocketAddr>,
+    resolver: Resolver,
+    resolved: Option<BTreeMap<NodeId, Vec<SocketAddr>>>,
     format: Format,
     format_checked: Option<Instant>,
     failed: Failed,
@@ -168,7 +171,7 @@ impl Driver {
         }
     }
 
-    async fn tell_addresses(&mut self, state: &Replicated) {
+    fn tell_addresses(&mut self, state: &Replicated) {
         let address = |id: NodeId| {
             // A removed arbiter stays where it was.
             let member =
@@ -179,25 +182,22 @@ impl Driver {
         let contacts = coordinator::contacts(state, &self.leases.overview());
         let addresses: BTreeMap<NodeId, Vec<String>> =
             contacts.into_iter().filter_map(address).collect();
-        let is_old = self.told.resolved.is_none_or(|at| at.elapsed() >= RESOLVE);
-        if addresses == self.told.addresses && !is_old {
-            return;
-        }
-        let lookups = &mut self.told.lookups;
-        for address in addresses.values().flatten() {
-            match tokio::net::lookup_host(address).await {
-                Ok(mut found) => lookups.extend(found.next().map(|found| (address.clone(), found))),
-                Err(error) => {
-                    tracing::warn!(%address, %error, "cannot resolve the address of a member")
-                }
-            }
-        }
-        let known =
-            |all: &[String]| all.iter().filter_map(|one| lookups.get(one).copied()).collect();
-        let resolved = addresses.iter().map(|(id, all)| (*id, known(all))).collect();
+        let mut resolve =
+            |all: &[String]| all.iter().filter_map(|one| self.told.resolver.get(one)).collect();
+        let resolved: BTreeMap<_, Vec<_>> =
+            addresses.iter().map(|(id, all)| (*id, resolve(all))).collect();
         self.told.addresses = addresses;
-        self.told.resolved = Some(Instant::now());
-        self.leases.tell(Order::Addresses(resolved));
+        if self.told.resolved.as_ref() != Some(&resolved) {
+            self.told.resolved = Some(resolved.clone());
+            self.leases.tell(Order::Addresses(resolved));
+        }
+    }
+
+    /// Whether this member cannot write its store, and reaches another from which it fetches the log.
+    fn is_fetching(&self, state: &Replicated) -> bool {
+        let hubs = state.members.iter().filter(|member| member.role.may_vote());
+        self.shared.write_age().is_none_or(|age| age >= Timing::LEADERLESS)
+            && hubs.filter_map(|hub| self.shared.report_of(hub)).any(|heard| heard.age < REACHABLE)
     }
 
     /// Withdraws the MACs behind fenced members. A host without heartbeats hears of failures from the others.

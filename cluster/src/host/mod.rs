@@ -27,6 +27,7 @@ mod keys;
 mod membership;
 mod order;
 mod report;
+mod resolver;
 mod runtime;
 mod state;
 mod storage_fault;

@@ -39,6 +39,8 @@ pub(super) struct Thread {
     addresses: BTreeMap<NodeId, Vec<SocketAddr>>,
     underlay: BTreeMap<NodeId, IpAddr>,
     duplicates: Duplicates,
+    /// The source of each member's newest heartbeat by UDP.
+    last_sources: BTreeMap<NodeId, SocketAddr>,
     /// The newest that every member reads.
     format: Format,
     /// It was logged that this format cannot carry everything.
@@ -77,6 +79,7 @@ impl Thread {
             addresses: BTreeMap::new(),
             underlay: BTreeMap::new(),
             duplicates: Duplicates::default(),
+            last_sources: BTreeMap::new(),
             format: Format::V2,
             has_warned: false,
             overview: None,
@@ -166,6 +169,9 @@ impl Thread {
         let heartbeat = Heartbeat::open(bytes, key)
             .inspect_err(|error| tracing::debug!(%path, %error, "not a heartbeat of this cluster"))
             .ok()?;
+        if let Path::Cluster(source) = path {
+            self.last_sources.insert(heartbeat.from, source);
+        }
         self.handle(now, Event::Heard(heartbeat.from, path));
         Some(heartbeat)
     }
@@ -244,11 +250,14 @@ impl Thread {
                  known to run a release after 0.1.0: see `sluice cluster status`"
             );
         }
-        let heartbeat = heartbeat.paged(self.format);
-        self.send([heartbeat.to], |key| heartbeat.seal(key));
+        let Some(key) = &self.key else { return };
+        let (to, message) = (heartbeat.to, heartbeat.paged(self.format).seal(key));
+        self.send_udp(to, &message);
+        self.send_underlay(to, message);
     }
 
-    /// Sends a message on every path.
+    /// Sends a message that must count only once. It goes over the underlay and to one cluster address, because
+    /// [`Duplicates`] pairs off two copies.
     fn send(
         &mut self,
         to: impl IntoIterator<Item = NodeId>,
@@ -256,12 +265,18 @@ impl Thread {
     ) {
         let Some(message) = self.key.as_ref().map(seal) else { return };
         for member in to {
-            self.send_udp(member, &message);
-            if let Some((data_plane, address)) =
-                self.data_plane.as_mut().zip(self.underlay.get(&member))
-            {
-                data_plane.send_underlay(*address, message.clone());
+            let addresses = self.addresses.get(&member).into_iter().flatten();
+            let heard = self.last_sources.get(&member);
+            if let Some(address) = addresses.min_by_key(|address| Some(*address) != heard) {
+                self.sockets.send(&message, *address);
             }
+            self.send_underlay(member, message.clone());
+        }
+    }
+
+    fn send_underlay(&mut self, to: NodeId, message: Vec<u8>) {
+        if let Some((data_plane, address)) = self.data_plane.as_mut().zip(self.underlay.get(&to)) {
+            data_plane.send_underlay(*address, message);
         }
     }
 

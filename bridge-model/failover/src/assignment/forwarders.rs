@@ -220,11 +220,11 @@ impl<'a> Segment<'a> {
 
     fn line(&self, vid: VlanId, old: Option<Line>) -> Option<Line> {
         let old_holders = || old.into_iter().flat_map(Line::holders);
-        let carries = |host: NodeId, test: fn(&Contender<'_>) -> bool| {
+        let carries = |host: NodeId, test: fn(&Contender<'a>) -> bool| {
             self.carriers(vid).any(|one| one.candidate.host == host && test(one))
         };
         let designated = old_holders()
-            .find(|host| carries(*host, |one| one.stays()))
+            .find(|host| carries(*host, Contender::stays))
             .or_else(|| self.elect(vid, None))
             .or_else(|| old_holders().find(|host| carries(*host, |one| one.works)))
             .or_else(|| old_holders().find(|host| carries(*host, |_| true)))?;

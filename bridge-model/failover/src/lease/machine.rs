@@ -287,6 +287,11 @@ impl LeaseMachine {
         self.peers.stranded(generation).chain(own.map(|place| (self.me, place))).collect()
     }
 
+    /// What [`Event::Detached`] said last.
+    pub const fn is_detached(&self) -> bool {
+        self.is_detached
+    }
+
     /// Whether a DF or backup that is not fenced is heard only by other members. It may be detached.
     pub fn has_hidden_holder(&self, now: Duration) -> bool {
         let since = now.saturating_sub(self.timing.path_silent());
