@@ -1,14 +1,12 @@
-"""A rolling upgrade from release 0.1.0 to this tree, under numbered streams and continuous writes.
+"""A rolling upgrade from an earlier release to this tree, under numbered streams and continuous writes.
 
-SLUICE_OLD_RELEASE names the folder with 0.1.0's binaries; `./scripts/soak upgrade` builds them.
+SLUICE_OLD_RELEASE names the folder with its binaries; `./scripts/soak upgrade` builds them.
 """
 
 import contextlib
-import itertools
 import json
 import os
 import subprocess
-import threading
 from collections.abc import Iterator
 from dataclasses import dataclass
 from pathlib import Path
@@ -20,16 +18,20 @@ from ..netns import LabError, wait_until
 from ..report import Report
 from ..tally import Tally
 from ..witness import Witness
+from ..writer import Writer, missing
 from .pair import COMPUTE, GATEWAYS, WITNESS, Pair
 
 _PATIENCE = 180.0  # seconds for anything that should happen
 _CONFLICT = 4  # exit code of UPGRADE_REQUIRED
 _ANSWERED = (0, 12)  # exit codes of a complete result, without and with warnings
 
-# Changes that need log version 2.
+# The newest log version of each release.
+_LOG_VERSIONS = {"0.1.0": 1, "0.2.0": 2, "0.3.0": 3}
+# Changes that need a log version.
 _FEATURES = {
-    "slower fail-over timers": {"failover": {"heartbeatInterval": "100ms", "multiplier": 10}},
-    "a description": {"bridges": [{"name": "described", "description": "made after the upgrade"}]},
+    2: {"slower fail-over timers": {"failover": {"heartbeatInterval": "100ms", "multiplier": 10}},
+        "a description": {"bridges": [{"name": "described", "description": "made after the upgrade"}]}},
+    3: {"fail-over without a witness": {"gatewayBridges": [{"name": "gw", "mode": "lease", "failoverWithoutWitness": True}]}},
 }
 
 
@@ -43,6 +45,9 @@ class Release:
 
     def number(self) -> str:
         return str(netns.run(self.cli, "--version").stdout.split()[-1])
+
+    def log_version(self) -> int:
+        return _LOG_VERSIONS[self.number().partition("-")[0]]
 
     @contextlib.contextmanager
     def installed(self) -> Iterator[None]:
@@ -58,30 +63,9 @@ class Release:
         return done
 
 
-class Writer:
-    """Creates one bridge after another, through each host and with each CLI in turn."""
-
-    def __init__(self, sockets: list[str], releases: list[Release]) -> None:
-        self.acknowledged: list[str] = []
-        self.paused = threading.Lock()
-        self._routes = itertools.cycle(itertools.product(releases, sockets))
-        self._stopping = threading.Event()
-        self._thread = threading.Thread(target=self._write, daemon=True)
-        self._thread.start()
-
-    def _write(self) -> None:
-        for number, (release, socket) in enumerate(self._routes):
-            if self._stopping.wait(0.2):
-                return
-            name = f"written-{number}"
-            with self.paused:
-                done = release.ask(socket, "apply", "-f", "-", text=json.dumps({"bridges": [{"name": name}]}))
-                if done.returncode == 0:
-                    self.acknowledged.append(name)
-
-    def stop(self) -> None:
-        self._stopping.set()
-        self._thread.join()
+def _features(above: int, up_to: int) -> list[tuple[int, str, object]]:
+    """Log version, name and document of the features in a range of versions."""
+    return [(version, *feature) for version in range(above + 1, up_to + 1) for feature in _FEATURES[version].items()]
 
 
 class DefaultTimers(Pair):
@@ -97,11 +81,15 @@ class Upgrade:
         self.report, self.pair, self.old, self.new = report, pair, old, new
         with old.installed():
             pair.form()
+            # The old cluster uses all that it can, so that the new release has to read it.
+            for _, _, document in _features(1, old.log_version()):
+                pair.gateways[GATEWAYS[0]].apply(json.dumps(document))
         pair.watch()
         # Taken from the pair, whose `settle` would demand seconds without a single lost frame.
         self.streams, pair.streams = cast(Tally, pair.streams), None
         self.running = dict.fromkeys([*pair.gateways, WITNESS], old)
-        self.writer = Writer([host.socket for host in pair.gateways.values()], [old, new])
+        self.writer = Writer(pair.gateways.values(), [old.cli, new.cli], interval=0.2, timeout=60)
+        self.features = _features(old.log_version(), new.log_version())
         pair.lab.on_close(self.writer.stop)
 
     def replace(self, name: str, release: Release) -> None:
@@ -164,14 +152,14 @@ class Upgrade:
             return self.new.ask(socket, "apply", "-f", "-", text=json.dumps(document))
 
     def check_refused(self, asked: str, *obstacles: str) -> None:
-        """A feature of log version 2 is refused, and exactly these members are named."""
-        for feature, document in _FEATURES.items():
+        """Each feature that the old release lacks is refused, and exactly these members are named."""
+        for version, feature, document in self.features:
             done = self.apply(asked, document)
-            remedy = done.stderr.partition("needs log version 2")[2]
+            remedy = done.stderr.partition(f"needs log version {version}")[2]
             named = {name for name in self.running if name in remedy}
             self.report.check(f"{feature}: refused because of {', '.join(obstacles)}",
                               done.returncode == _CONFLICT and named == set(obstacles), done)
-        self.check_log_version(asked, 1)
+        self.check_log_version(asked, self.old.log_version())
 
     def check_log_version(self, asked: str, expected: int) -> None:
         found = self.pair.gateways[asked].cluster().get("logVersion")
@@ -191,18 +179,22 @@ class Upgrade:
                           is_written and done.returncode in _ANSWERED and " is valid: " in done.stdout, done)
 
     def check_other_hosts(self, new: str, old: str) -> None:
-        """The old release neither relays nor is taken for the host that was asked for."""
+        """Release 0.1.0 neither relays nor is taken for the host that was asked for. Later ones relay."""
         for through, host in ((new, old), (old, new)):
             done = self.new.ask(self.pair.gateways[through].socket, "status", "--host", host)
+            if self.old.log_version() > 1:
+                self.report.check(f"`status --host {host}` on {through} is answered",
+                                  done.returncode in _ANSWERED and host in done.stdout, done)
+                continue
             self.report.check(f"`status --host {host}` on {through} says that the old release is in the way",
                               done.returncode == _CONFLICT and "release 0.1.0" in done.stderr and not done.stdout, done)
 
     def use_features(self) -> None:
         self.report.title("All members run the new release")
-        for feature, document in _FEATURES.items():
+        for version, feature, document in self.features:
             done = self.apply(GATEWAYS[0], document)
             self.report.check(f"{feature}: accepted", done.returncode == 0, done)
-        self.check_log_version(GATEWAYS[0], 2)
+            self.check_log_version(GATEWAYS[0], version)
         self.check_healthy()
 
     def check_old_cannot_join(self) -> None:
@@ -211,7 +203,8 @@ class Upgrade:
             done = Witness(self.pair.lab, self.pair.management, "w-2", 10).join(host.token("witness"))
         members = {member["name"] for member in host.cluster()["members"]}
         self.report.check("the old release cannot join any more, and is told why",
-                          done.returncode != 0 and "log version 2" in done.stderr and members == set(self.running), done)
+                          done.returncode != 0 and f"log version {self.new.log_version()}" in done.stderr
+                          and members == set(self.running), done)
 
     def check_old_cannot_return(self) -> None:
         self.report.title(f"{WITNESS} goes back too late")
@@ -231,15 +224,14 @@ class Upgrade:
         self.pair.settle()
         written = set(self.writer.acknowledged)
         for name, host in self.pair.gateways.items():
-            lost = written - {line.removeprefix("bridges/") for line in host.cli("get", "bridges", "-o", "name").stdout.split()}
-            self.report.check(f"{name} has all {len(written)} acknowledged writes", not lost, sorted(lost))
+            lost = missing(host, written)
+            self.report.check(f"{name} has all {len(written)} acknowledged writes", not lost, lost)
         for way in self.streams.ways:
             outcome = self.streams.outcome(way, 0, self.streams.mark())
             self.report.check(f"no frame twice, {way}: {outcome}", outcome.once and outcome.lost < outcome.sent)
 
 
 def run(report: Report) -> None:
-    report.title("A rolling upgrade from release 0.1.0")
     folder = os.environ.get("SLUICE_OLD_RELEASE")
     if not folder:
         raise LabError("SLUICE_OLD_RELEASE is not set: run ./scripts/soak upgrade")
@@ -247,8 +239,9 @@ def run(report: Report) -> None:
     new = Release(os.environ["SLUICED"], os.environ["SLUICE"], os.environ["SLUICE_WITNESS"])
     if old.number() == new.number():
         raise LabError(f"both sets of binaries are release {old.number()}")
+    report.title(f"A rolling upgrade from release {old.number()}")
     first, second = GATEWAYS
-    with DefaultTimers(report) as pair:
+    with (DefaultTimers if old.log_version() == 1 else Pair)(report) as pair:
         upgrade = Upgrade(report, pair, old, new)
         upgrade.check_healthy()
 
