@@ -1,4 +1,4 @@
-"""Small file systems that can be filled or frozen."""
+"""Small file systems that can be filled, frozen, wiped or restored."""
 
 import contextlib
 import os
@@ -40,6 +40,16 @@ class Disk:
     def empty(self) -> None:
         """Undoes `fill`."""
         os.unlink(self._filler)
+
+    def wipe(self) -> None:
+        run("find", self.path, "-mindepth", 1, "-delete")
+
+    def save(self, folder: str) -> None:
+        run("cp", "-aT", self.path, folder)
+
+    def restore(self, folder: str) -> None:
+        self.wipe()
+        run("cp", "-aT", folder, self.path)
 
     @contextlib.contextmanager
     def frozen(self) -> Iterator[None]:

@@ -38,6 +38,7 @@ class Gateway:
         self.cpu = cpu
         self.address = address
         self.further_addresses = []
+        self.serves_api = True
         self.write_node_file(interfaces)
 
     def path(self, name):
@@ -62,6 +63,7 @@ class Gateway:
         if self.address is not None:
             listen = [f"{address}:{PEERS}" for address in (self.address, *self.further_addresses)]
             lines += ["[cluster]", f"listen = {json.dumps(listen if self.further_addresses else listen[0])}"]
+        if self.address is not None and self.serves_api:
             lines += ["[api]", f'listen = "{self.address}:{API}"']
         for interface, settings in interfaces.items():
             lines += [f"[interfaces.{interface}]"]

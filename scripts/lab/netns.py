@@ -204,6 +204,16 @@ def delete_namespace(name):
     run("ip", "netns", "del", name, check=False)
 
 
+def remove_folder(folder):
+    """Removes the folder of a run, with the file systems that are mounted below it."""
+    with open("/proc/self/mounts", encoding="utf-8", errors="replace") as mounts:
+        points = [line.split()[1] for line in mounts]
+    for point in points:
+        if point.startswith(f"{folder}/"):
+            run("umount", "--lazy", point, check=False)
+    shutil.rmtree(folder, ignore_errors=True)
+
+
 def remove_leftovers(temporary=None):
     """Removes what runs that are no longer alive left behind; returns what it removed."""
     removed = []
@@ -215,7 +225,7 @@ def remove_leftovers(temporary=None):
     for name in sorted(os.listdir(folder)):
         match = _OURS.match(name)
         if match and start_time(int(match[1])) != int(match[2]):
-            shutil.rmtree(os.path.join(folder, name), ignore_errors=True)
+            remove_folder(os.path.join(folder, name))
             removed.append(os.path.join(folder, name))
     return removed
 
@@ -284,7 +294,7 @@ class Lab:
             delete_namespace(name)
         self.namespaces.clear()
         if self.folder:
-            shutil.rmtree(self.folder, ignore_errors=True)
+            remove_folder(self.folder)
 
     def on_close(self, closer):
         """Calls `closer` when the lab is taken down, after the processes have stopped."""

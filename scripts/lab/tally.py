@@ -14,16 +14,18 @@ from .numbered import OVERRUN, RECORD, SENT
 # Frames of each stream. Every one of them is forwarded, copied and looked at on the cores that all hosts of the lab share:
 # a thousand, as ./scripts/soak has it, is for a machine that has the time.
 PER_SECOND = int(os.environ.get("SLUICE_LAB_PER_SECOND", "250"))
+_MAX_STRAYS = 1_000_000  # bounds the memory that a loop takes
 _ON_ITS_WAY = 0.1  # seconds: the newest frames may not have arrived yet
 
 
 @dataclasses.dataclass(frozen=True)
 class Place:
-    """Where frames are looked at: a device, and the VID that they must have there (0: untagged)."""
+    """Where frames are looked at: a device, and the VID that they must have there (0: untagged; None: the
+    `vlan` of their way)."""
 
     namespace: str
     device: str
-    vid: int = 0
+    vid: int | None = 0
 
 
 @dataclasses.dataclass(frozen=True)
@@ -37,6 +39,26 @@ class Way:
     sink: str
     others: tuple = ()
     to: str | int = ""
+    vlan: int = 0
+
+
+def clock(seconds: float) -> str:
+    """The time of day, as in the daemon's log."""
+    return f"{time.strftime('%H:%M:%S', time.gmtime(seconds))}.{int(seconds % 1 * 1000):03}"
+
+
+@dataclasses.dataclass(frozen=True)
+class Stray:
+    """A frame that was seen twice, at a place where it must not be, or in another VLAN."""
+
+    way: str
+    place: str
+    fault: str
+    number: int
+    stamp_ns: int
+
+    def times(self) -> str:
+        return f"{clock(self.stamp_ns / 1e9)} (frame {self.number})"
 
 
 @dataclasses.dataclass(frozen=True)
@@ -75,6 +97,7 @@ class Tally:
         self._newest = {}
         self.overruns = {}  # place: frames that the sniffer itself has lost
         self.mistagged = {}  # (place, VID): frames
+        self.strays = []  # in the order of recording, however late a frame comes
         plan, records = lab.path(f"{name}.json"), lab.path(f"{name}.records")
         with open(plan, "w", encoding="utf-8") as file:
             json.dump({"records": records, "per_second": per_second,
@@ -134,10 +157,16 @@ class Tally:
             self.overruns[name] = self.overruns.get(name, 0) + number
             return
         way, name = self._way_names[stream], self._names[place]
-        if vid != self.places[name].vid:
+        wanted, place_vid = self.ways[way], self.places[name].vid
+        is_mistagged = vid != (wanted.vlan if place_vid is None else place_vid)
+        if is_mistagged:
             self.mistagged[name, vid] = self.mistagged.get((name, vid), 0) + 1
         self._make_room(number)
         counts = self._counts[way, name]
+        is_misplaced = name != wanted.sink and name not in wanted.others
+        if (is_mistagged or is_misplaced or counts[number]) and len(self.strays) < _MAX_STRAYS:
+            fault = f"in VLAN {vid}" if is_mistagged else "misdelivered" if is_misplaced else "duplicated"
+            self.strays.append(Stray(way, name, fault, number, stamp))
         counts[number] = min(counts[number] + 1, 255)
         self._newest[way, name] = max(number, self._newest.get((way, name), 0))
         if name == self.ways[way].sink and not self._arrived[way][number]:

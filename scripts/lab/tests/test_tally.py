@@ -40,6 +40,14 @@ class TallyTest(unittest.TestCase):
         self.assertTrue(self.streams.wait_flow(0.2, 10, self.streams.mark()))
         self.assertEqual(self.streams.outcome("there").doubled, {"far": 1})
         self.assertEqual(self.streams.outcome("back").returned, {"far": 1})
+        self.assertEqual([(stray.fault, stray.number) for stray in self.streams.strays], [("duplicated", 7), ("misdelivered", 8)])
+
+    def test_a_frame_in_another_vlan_is_a_stray(self):
+        port = Port(self.space, "near")
+        self.addCleanup(port.close)
+        port.send(numbered.frame(0, 7, 200))
+        self.assertTrue(self.streams.wait_flow(0.2, 10, self.streams.mark()))
+        self.assertEqual([stray.fault for stray in self.streams.strays], ["in VLAN 200"])
 
     def test_a_cable_without_carrier_is_a_gap_of_that_length(self):
         first = self.streams.mark()
