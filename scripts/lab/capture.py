@@ -1,5 +1,6 @@
 """Captures: what was really on a wire, and waiting for it instead of sleeping."""
 
+import collections
 import dataclasses
 import functools
 import select
@@ -53,6 +54,7 @@ class Recorder:
         self.name = name
         self._catch_up = catch_up
         self._seen = []
+        self.routine = collections.deque(maxlen=64)  # the newest probes, claims and LLDP frames
         self._changed = threading.Condition()
         self._pcap = PcapWriter(pcap) if pcap else None
 
@@ -60,7 +62,9 @@ class Recorder:
         with self._changed:
             if self._pcap:
                 self._pcap.write(time.time(), raw)
-            if not _is_routine(raw):
+            if _is_routine(raw):
+                self.routine.append(raw)
+            else:
                 self._seen.append(Seen(direction, raw))
                 self._changed.notify_all()
 

@@ -72,11 +72,15 @@ FABRIC = {
 # What `./scripts/bench` runs.
 BENCH = ("redundancy_changes", "evpn_scale")
 PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*BRIDGE, *OPERATE, *FABRIC, *BENCH)}
+CLAIMS = ("claims_start", "claims_pair", "claims_survivor")
+# What `./scripts/soak chaos` runs.
+CHAOS = ("chaos_lease", "chaos_mlag")
+PARTS |= {name: importlib.import_module(f".{name}", __package__) for name in (*CLAIMS, *CHAOS)}
 # These keep half a CPU or more busy once their streams run.
 HEAVY = (*SLOWEST, "redundancy_many", "redundancy_last", "redundancy_guard", "redundancy_paths", "cluster_links",
          "disk_faults", *FABRIC)
 # Only when they are named.
-LONG = ("overlay_matrix", "members", "redundancy_shared", "upgrade", *BRIDGE, *OPERATE, *FABRIC, *BENCH)
+LONG = ("overlay_matrix", "members", "redundancy_shared", "upgrade", *CHAOS, *BRIDGE, *OPERATE, *FABRIC, *BENCH)
 
 
 def main(names):

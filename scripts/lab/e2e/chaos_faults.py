@@ -1,0 +1,342 @@
+"""The faults of `./scripts/soak chaos`. Each function injects one, says what must hold meanwhile, and repairs it."""
+
+import collections
+import concurrent.futures
+import json
+import signal
+
+from ..netns import LabError
+from .pair import COMPUTE, GATEWAYS, WITNESS
+from .rack import HOLD_SECONDS, ROLES, VIDS, sibling
+
+Kind = collections.namedtuple("Kind", "inject weight")
+KINDS = {}
+
+
+def fault(weight):
+    """Registers a kind of fault, with its number of turns in each round."""
+    def register(inject):
+        KINDS[inject.__name__] = Kind(inject, weight)
+        return inject
+    return register
+
+
+def _other_gateway(name):
+    return sibling(name) if name in GATEWAYS else GATEWAYS[0]
+
+
+def _crash(chaos, name):
+    """Kills one member of a healthy rack. Only the compute host takes traffic with it."""
+    chaos.note(f"{name} is killed")
+    chaos.rack.kill(name)
+    if name == COMPUTE:
+        chaos.expect_traffic_or_alarm()
+    else:
+        chaos.expect_traffic()
+
+
+def _boot(chaos, name, how="boots"):
+    """Boots a member, at times before its management link works."""
+    if chaos.chance(0.3):
+        chaos.note(f"{name} {how} without management")
+        heal = chaos.rack.cut(name)
+        chaos.rack.boot(name)
+        chaos.linger(HOLD_SECONDS, HOLD_SECONDS + 1)
+        heal()
+    else:
+        chaos.note(f"{name} {how}")
+        chaos.rack.boot(name)
+
+
+def _flap_trunk(chaos, name):
+    chaos.note(f"the trunk of {name} is cut")
+    plug = chaos.rack.unplug(name)
+    chaos.expect_traffic()
+    plug()
+
+
+# Hosts.
+
+@fault(3)
+def kill(chaos):
+    name = chaos.victim(WITNESS, COMPUTE)
+    _crash(chaos, name)
+    chaos.keep_snapshot(name)
+    _boot(chaos, name)
+
+
+@fault(2)
+def stop(chaos):
+    name = chaos.victim(WITNESS)
+    chaos.note(f"{name} stops")
+    chaos.rack.shut_down(name)
+    chaos.expect_traffic()
+    chaos.keep_snapshot(name)
+    _boot(chaos, name)
+
+
+@fault(1)
+def stop_without_witness(chaos):
+    name = chaos.victim()
+    _crash(chaos, WITNESS)
+    chaos.linger(0, 2)
+    chaos.note(f"{name} stops")
+    chaos.rack.shut_down(name)
+    chaos.expect_traffic(HOLD_SECONDS)
+    for member in chaos.draw.sample((name, WITNESS), 2):
+        _boot(chaos, member)
+
+
+@fault(3)
+def stall(chaos):
+    name = chaos.victim(WITNESS)
+    chaos.note(f"{name} stalls")
+    process = chaos.rack.process(name)
+    process.send_signal(signal.SIGSTOP)
+    try:
+        chaos.linger(0.1, 1)
+        if chaos.chance(0.5):
+            chaos.expect_traffic()
+    finally:
+        process.send_signal(signal.SIGCONT)
+
+
+@fault(3)
+def drain(chaos):
+    name = chaos.victim()
+    chaos.note(f"{name} is drained")
+    chaos.rack.change(sibling(name), "drain", name)
+    chaos.expect_traffic()
+    chaos.rack.change(sibling(name), "undrain", name)
+
+
+@fault(1)
+def power_loss(chaos):
+    *early, late = chaos.draw.sample((*GATEWAYS, WITNESS), 3)
+    chaos.note(f"all voters are killed, and {' and '.join(early)} boot")
+    for name in (*early, late):
+        chaos.rack.kill(name)
+    chaos.rack.boot(*early)
+    chaos.expect_traffic()
+    _boot(chaos, late)
+
+
+# Cables and switches.
+
+@fault(3)
+def trunk_cable(chaos):
+    _flap_trunk(chaos, chaos.victim())
+
+
+@fault(2)
+def underlay_cable(chaos):
+    name = chaos.victim()
+    chaos.note(f"the underlay of {name} is cut")
+    plug = chaos.rack.isolate(name)
+    chaos.expect_traffic()
+    plug()
+
+
+@fault(3)
+def management_cable(chaos):
+    rack, name = chaos.rack, chaos.victim(WITNESS, COMPUTE)
+    direction, cut = chaos.draw.choice((("to and from", rack.cut), ("from", rack.mute), ("to", rack.deafen)))
+    chaos.note(f"management traffic {direction} {name} is lost")
+    heal = cut(name)
+    chaos.expect_traffic(1.5)
+    heal()
+
+
+@fault(2)
+def management_switch(chaos):
+    chaos.note("the management switch is off")
+    switch_on = chaos.rack.switch_off("management")
+    chaos.expect_traffic(1.5)
+    if chaos.chance(0.5):
+        _flap_trunk(chaos, chaos.forwarder())
+    switch_on()
+
+
+def _data_switch(chaos, switch):
+    chaos.note(f"the {switch} switch is off")
+    switch_on = chaos.rack.switch_off(switch)
+    chaos.expect_traffic_or_alarm()
+    chaos.linger(0, 2)
+    switch_on()
+
+
+@fault(1)
+def underlay_switch(chaos):
+    _data_switch(chaos, "underlay")
+
+
+@fault(1)
+def trunk_switch(chaos):
+    _data_switch(chaos, "trunk")
+
+
+# Disks.
+
+@fault(2)
+def old_disk(chaos):
+    rack, name = chaos.rack, chaos.victim(WITNESS, COMPUTE)
+    snapshot = chaos.draw.choice(chaos.snapshots[name])
+    is_member = snapshot.joins == rack.joins[name]
+    chaos.writer.exclude(name)
+    _crash(chaos, name)
+    # Raft cannot keep a write that only one other voter has when this one forgets it. A commit without it closes that window.
+    with chaos.writer.paused:
+        rack.change(_other_gateway(name), "set", "gatewayBridges/gw", f"description=mark-{chaos.draw.getrandbits(32)}")
+    rack.disks[name].restore(snapshot.folder)
+    _boot(chaos, name, "boots from an earlier disk" if is_member else "boots from the disk of a removed member")
+    if name in GATEWAYS:
+        chaos.expect_traffic(HOLD_SECONDS + 0.5)
+    if not is_member:
+        chaos.note("it is reinstalled")
+        rack.reinstall(name, _other_gateway(name))
+        chaos.keep_snapshot(name)
+
+
+@fault(1)
+def empty_disk(chaos):
+    rack, name = chaos.rack, chaos.victim(WITNESS)
+    chaos.writer.exclude(name)
+    _crash(chaos, name)
+    rack.lose_state(name)
+    _boot(chaos, name, "boots with no state folder")
+    chaos.expect_traffic(HOLD_SECONDS + 0.5)
+    chaos.note("it is removed and joins again")
+    rack.remove(name, _other_gateway(name))
+    rack.join(name, _other_gateway(name))
+    chaos.keep_snapshot(name)
+
+
+@fault(2)
+def full_disk(chaos):
+    rack, voter = chaos.rack, chaos.draw.choice((*GATEWAYS, WITNESS))
+    name = chaos.draw.choice((rack.leader() or voter, voter))
+    mebibytes = chaos.draw.choice((0, 8))
+    chaos.note(f"{name} has {mebibytes} MiB free")
+    rack.disks[name].fill(mebibytes << 20)
+    chaos.linger(0, 1.5)
+    first = chaos.forwarder()
+    for gateway in (first, sibling(first)):
+        _flap_trunk(chaos, gateway)
+    chaos.expect_traffic()
+    rack.disks[name].empty()
+
+
+# Membership.
+
+def _crash_during(chaos, operation, longest):
+    """Kills a gateway at a random moment of an operation, and boots it. Returns whether the operation succeeded."""
+    name = chaos.draw.choice(GATEWAYS)
+    with concurrent.futures.ThreadPoolExecutor(1) as pool:
+        running = pool.submit(operation)
+        chaos.linger(0, chaos.draw.choice((0.3, longest)))
+        chaos.note(f"{name} is killed")
+        chaos.rack.kill(name)
+        chaos.expect_traffic_or_alarm()
+        _boot(chaos, name)
+        try:
+            running.result()
+        except LabError:
+            return False
+    return True
+
+
+@fault(1)
+def crash_while_shrinking(chaos):
+    rack, through = chaos.rack, chaos.draw.choice(GATEWAYS)
+    chaos.note("the witness is being removed")
+    _crash_during(chaos, lambda: rack.ask(through, "cluster", "remove", WITNESS, "--yes", seconds=5), 4)
+    rack.remove(WITNESS, through)
+    chaos.expect_traffic()
+    chaos.note("a new witness joins")
+    rack.reinstall(WITNESS, through)
+
+
+@fault(1)
+def crash_while_forming(chaos):
+    rack, through = chaos.rack, chaos.draw.choice(GATEWAYS)
+    chaos.note("the witness is removed")
+    rack.remove(WITNESS, through)
+    rack.shut_down(WITNESS)
+    rack.lose_state(WITNESS)
+    rack.boot(WITNESS)
+    chaos.expect_traffic(2 * HOLD_SECONDS)
+    # Later faults can then boot from a disk that knows no arbiters.
+    chaos.keep_snapshot(through)
+    chaos.note("a new one is joining")
+    if not _crash_during(chaos, lambda: rack.join(WITNESS, through), 3):
+        chaos.note("the join has failed and is repeated")
+        rack.reinstall(WITNESS, through)
+
+
+# Recovery by hand.
+
+def _lose_majority(chaos):
+    """Returns the surviving gateway, and the lost voters in the order in which they will boot."""
+    survivor = chaos.draw.choice(GATEWAYS)
+    lost = chaos.draw.sample((sibling(survivor), WITNESS), 2)
+    chaos.note(f"{' and '.join(lost)} are killed")
+    for name in lost:
+        chaos.rack.kill(name)
+    chaos.expect_traffic_or_alarm()
+    return survivor, lost
+
+
+@fault(1)
+def forward_alone(chaos):
+    survivor, lost = _lose_majority(chaos)
+    chaos.note(f"{survivor} forwards alone")
+    chaos.rack.change(survivor, "cluster", "forward-alone")
+    chaos.expect_traffic()
+    for name in lost:
+        _boot(chaos, name)
+
+
+@fault(1)
+def new_cluster(chaos):
+    rack = chaos.rack
+    # This recovery keeps only the writes that have reached the survivor.
+    chaos.writer.exclude(*ROLES)
+    chaos.expect_writes()
+    survivor, lost = _lose_majority(chaos)
+    chaos.note(f"{survivor} founds a new cluster")
+    rack.found_anew(survivor)
+    rack.reinstall(COMPUTE, survivor)
+    chaos.expect_traffic()
+    chaos.note("the old majority boots")
+    rack.boot(*lost)
+    chaos.linger(2 * HOLD_SECONDS, 3 * HOLD_SECONDS)
+    chaos.expect_traffic_or_alarm()
+    chaos.note("it is reinstalled")
+    for name in lost:
+        rack.reinstall(name, survivor)
+    rack.change(survivor, "apply", "-f", "-", text=rack.document())
+    for name in ROLES:
+        chaos.keep_snapshot(name)
+
+
+# Tenants.
+
+@fault(2)
+def vni_reuse(chaos):
+    rack, name = chaos.rack, chaos.draw.choice((COMPUTE, chaos.forwarder()))
+    through = _other_gateway(name)
+    one, other = tenants = chaos.draw.sample(list(VIDS), 2)
+    chaos.note(f"{name} loses management")
+    with chaos.writer.paused:
+        heal = rack.cut(name)
+        chaos.linger(0, 2)
+        if chaos.chance(0.5):
+            chaos.note(f"{one} and {other} are deleted")
+            rack.change(through, "delete", "--allow-missing", *(
+                path for tenant in tenants
+                for path in (f"accessPorts/{tenant}", f"vlanLinks/gw/{VIDS[tenant]}", f"bridges/{tenant}")))
+        chaos.note(f"{one} and {other} get each other's VNI")
+        rack.vnis[one], rack.vnis[other] = rack.vnis[other], rack.vnis[one]
+        rack.change(through, "apply", "-f", "-", text=json.dumps(rack.tenants(*tenants)))
+    chaos.expect_traffic_or_alarm()
+    heal()

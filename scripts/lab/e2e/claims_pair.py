@@ -1,0 +1,48 @@
+"""Rules C4 to C6 of docs/design/claims.md: two gateways and a compute host, without a witness."""
+
+from ..netns import wait_until
+from .pair import GATEWAYS
+from .rack import HOLD_SECONDS, PATIENCE, Rack
+
+VOTER, OTHER = GATEWAYS
+
+
+def run(report):
+    report.title("Two gateways without a witness")
+    with Rack(report) as rack:
+        rack.form(witness=False)
+        _handovers(rack)
+        _silence(rack)
+
+
+def _handovers(rack):
+    plug = rack.unplug(VOTER)
+    rack.check(f"C4: the trunk of {VOTER} is cut, and {OTHER} takes its VLANs", rack.forwards_all(OTHER))
+    plug()
+    rack.check("C6: they stay there when the trunk returns", rack.forwards_all(OTHER, HOLD_SECONDS))
+
+    rack.change(VOTER, "drain", OTHER)
+    rack.check(f"C4: {OTHER} is drained, and {VOTER} takes all VLANs", rack.forwards_all(VOTER))
+    rack.change(VOTER, "undrain", OTHER)
+
+    rack.shut_down(VOTER)
+    rack.check(f"C5: {VOTER}, the only voter, stops in order, and {OTHER} forwards", rack.forwards_all(OTHER, HOLD_SECONDS))
+    rack.boot(VOTER)
+    rack.check("C3: it starts again and opens nothing", rack.forwards_all(OTHER, HOLD_SECONDS))
+
+
+def _silence(rack):
+    rack.kill(OTHER)
+    rack.check(f"C5: {OTHER} is killed, and silence moves nothing", rack.stays_down(HOLD_SECONDS + 1))
+    rack.check(f"{VOTER} says FAILED", wait_until(lambda: rack.status(VOTER).get("health") == "HEALTH_FAILED", PATIENCE, 0.3))
+    rack.boot(OTHER)
+    rack.check("traffic returns with the gateway", rack.flows())
+
+    rack.change(VOTER, "set", "gatewayBridges/gw", "failoverWithoutWitness=true")
+    rack.change(VOTER, "wait", "--for=programmed")
+    thaw = rack.freeze(OTHER)
+    rack.check(f"C5: with `failoverWithoutWitness`, {VOTER} takes over from a frozen {OTHER}", rack.forwards_all(VOTER))
+    thaw()
+    rack.check("which forwards nothing when it wakes up", rack.forwards_all(VOTER, HOLD_SECONDS))
+    rack.kill(VOTER)
+    rack.check(f"and takes over when {VOTER} is killed", rack.forwards_all(OTHER))
