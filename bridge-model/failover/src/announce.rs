@@ -189,8 +189,10 @@ impl<'a> Plan<'a> {
 /// The VIDs that `peer` may have taken over while its tunnel was down. The running tables cannot tell whether it has,
 /// because they keep a VID that was given up until the next assignment.
 pub fn vids_of_peer(Host { topology, view }: Host<'_>, peer: &Name) -> Vids {
-    let may_forward =
-        |gateway: &&Name| view.leases.is_some() && hosts(topology, gateway).any(|one| one == peer);
+    let may_forward = |gateway: &&Name| {
+        let may_move = view.leases.is_some() || hosts(topology, gateway).any(|one| one != peer);
+        may_move && hosts(topology, gateway).any(|one| one == peer)
+    };
     let gateways = topology.gateway_bridges.keys().filter(may_forward);
     let linked = gateways.map(|gateway| (gateway.clone(), topology.linked_vids(gateway)));
     linked.filter(|(_, vids)| !vids.is_empty()).collect()

@@ -142,9 +142,10 @@ impl Claims {
         claims
     }
 
-    /// The tables of `host` are about to be published.
-    pub(crate) fn publish(&mut self, now: Duration, host: Host<'_>) {
-        let Some(verdicts) = &host.view.verdicts else { return };
+    /// The tables of `host` are about to be published. Returns the VIDs that the static election moves here with them.
+    pub(crate) fn publish(&mut self, now: Duration, host: Host<'_>) -> Vids {
+        let mut gained = Vids::new();
+        let Some(verdicts) = &host.view.verdicts else { return gained };
         let layouts = Layout::of_all(host);
         self.site = Site::new(host);
         self.segments.retain(|name, _| layouts.contains_key(name));
@@ -153,8 +154,11 @@ impl Claims {
             let verdict = verdicts.get(&name).cloned().unwrap_or_default();
             let segment =
                 self.segments.entry(name.clone()).or_insert_with(|| Segment::new(now, name));
+            let elected = segment.newly_elected(&layout, &verdict);
+            gained.extend((!elected.is_empty()).then(|| (segment.name.clone(), elected)));
             segment.publish(now, layout, verdict);
         }
+        gained
     }
 
     /// Every worker runs the tables that were published last.

@@ -116,6 +116,14 @@ impl Segment {
         (self.layout, self.published, self.is_dirty) = (layout, verdict, true);
     }
 
+    /// The VIDs that the static election takes from other hosts with the next tables, because leases end or trunks go.
+    pub(super) fn newly_elected(&self, layout: &Layout, verdict: &Verdict) -> VlanSet {
+        let open = layout.own.elected.difference(&verdict.closed(&layout.shared));
+        open.intersection(&self.layout.shared)
+            .difference(&self.layout.own.elected)
+            .difference(&self.forwarded.vids)
+    }
+
     /// Hands the verdict to the compiler.
     pub(super) fn issue_verdict(&mut self) -> Verdict {
         if self.in_tables.last() != Some(&self.verdict) {

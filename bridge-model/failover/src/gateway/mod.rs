@@ -28,7 +28,7 @@ use crate::claims::{Claims, Outgoing, Received, Run, Setting, Source};
 use crate::lease::{Readiness, Succession};
 use crate::member::{Order, Overview, Report};
 use crate::switchover::digest::FrameDigest;
-use crate::{Timing, Vids};
+use crate::{Timing, Vids, vids};
 
 pub use announcements::Round;
 pub use deadlines::{Cell, NEVER};
@@ -161,6 +161,8 @@ pub struct Gateway {
     overview: Arc<Overview>,
     overview_at: Duration,
     claims: Claims,
+    /// VIDs that the static election has moved here, until the workers forward them.
+    newly_elected: Vids,
     /// Until when each gate is open.
     openings: BTreeMap<(Generation, GateId), Duration>,
     /// A gate has opened after all had closed, so another host may have forwarded in between.
@@ -211,6 +213,7 @@ impl Gateway {
             all_hosts: BTreeMap::new(),
             overview: Arc::default(),
             overview_at: now,
+            newly_elected: Vids::new(),
             claims: Claims::new(now, run, host),
             openings: BTreeMap::new(),
             has_lapsed: false,
@@ -272,7 +275,7 @@ impl Gateway {
                         .as_ref()
                         .is_some_and(|new| self.is_replaceable(new, host.topology));
                 self.has_news |= self.is_marker_due;
-                self.claims.publish(now, host);
+                vids::add(&mut self.newly_elected, &self.claims.publish(now, host));
                 self.needs.insert(tables, self.needs_of(host));
                 self.stand_by(tables, host.view.leases.as_ref());
                 self.set_deadlines();
@@ -283,6 +286,10 @@ impl Gateway {
                 self.needs.retain(|older, _| *older >= tables);
                 self.set_deadlines();
                 self.claims.retire_tables();
+                let elected = std::mem::take(&mut self.newly_elected);
+                if !elected.is_empty() {
+                    self.announce_rerouted(now, &elected);
+                }
                 // A backup is named once this host claims the generation, so the need for a lease must be durable first.
                 if let Some(leases) = leases.filter(|_| !self.is_marker_due) {
                     self.tell(Order::Applied(leases.assignments.generation()));
