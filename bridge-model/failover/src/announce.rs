@@ -186,8 +186,7 @@ impl<'a> Plan<'a> {
     }
 }
 
-/// The VIDs that `peer` may have taken over while its tunnel was down. The running tables cannot tell whether it has,
-/// because they keep a VID that was given up until the next assignment.
+/// The VIDs that `peer` may have taken over while its tunnel was down. This host may not know whether it has.
 pub fn vids_of_peer(Host { topology, view }: Host<'_>, peer: &Name) -> Vids {
     let may_forward = |gateway: &&Name| {
         let may_move = view.leases.is_some() || hosts(topology, gateway).any(|one| one != peer);

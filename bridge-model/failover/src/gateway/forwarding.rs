@@ -98,7 +98,8 @@ impl Gateway {
     }
 
     /// What is open now is forwarded. A VID whose lease has lapsed stays in the tables, because the lease may return
-    /// at once. It goes when this host is fenced: its own VMs must then reach the fabric through the backup.
+    /// at once. It goes when this host is fenced or gives the segment up: its own VMs must then reach the fabric
+    /// through the backup, and without a Raft leader no new assignment follows.
     pub(super) fn leases(&mut self, now: Duration, running: Option<&Leases>) -> Option<Leases> {
         if let Some(first) = self.first_leases(running) {
             return Some(first);
@@ -115,6 +116,7 @@ impl Gateway {
         let mut open = vids::of_gates(&assignments, |id, gate| {
             self.open_until(generation, id, self.requirement(&assignments, &self.hosts, gate)) > now
         });
+        let leased = open.clone();
         if let Some(old) = running.filter(|old| old.assignments.generation() == generation)
             && !is_fenced
         {
@@ -126,6 +128,8 @@ impl Gateway {
                 Some(gate.line.designated) == me && gate.was.map(|was| was.designated) == me
             });
         }
+        let given_up = self.own_unusable_segments();
+        open.retain(|segment, _| leased.contains_key(segment) || !given_up.contains(segment));
         let named = |(member, place): &(NodeId, u16)| {
             Some((self.segment(*place)?, self.hosts.get(member)?.clone()))
         };

@@ -177,7 +177,7 @@ pub struct Gateway {
     newly_fenced: BTreeSet<NodeId>,
     /// Members that cannot use a segment, by its place in the assignment.
     unusable: BTreeSet<(NodeId, u16)>,
-    /// Segments that this host has given up in the running generation. Their VIDs stay in the tables, closed.
+    /// Segments that this host has given up in the running generation.
     given_up: BTreeSet<Name>,
     /// When the static election resumes, because nobody can hold a lease any more.
     static_from: Option<Duration>,
