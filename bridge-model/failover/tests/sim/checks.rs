@@ -57,8 +57,11 @@ fn every_takeover_is_recorded(world: &World) -> Verdict {
 }
 
 fn is_promised(world: &World, host: usize) -> bool {
-    world.plan.promise == Promise::Survivor
-        || world.cluster_of(host) == Some(ORIGINAL) && world.has_quorum(host)
+    match world.plan.promise {
+        Promise::Majority => world.cluster_of(host) == Some(ORIGINAL) && world.has_quorum(host),
+        Promise::Survivor => true,
+        Promise::Nothing => false,
+    }
 }
 
 /// Whether a gateway is [expected to forward](Promise). The only gateway needs no majority.
@@ -187,6 +190,9 @@ pub(crate) fn judge(world: &mut World) -> Verdict {
         no_frame_is_lost(world)?;
     }
     no_frame_arrives_twice(world)?;
+    if let Some(outage) = &world.forwarders.outage {
+        return Err(format!("slow: {outage}"));
+    }
     if world.plan.class.has_probes() {
         return judge_probes(world);
     }

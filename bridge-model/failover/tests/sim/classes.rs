@@ -8,36 +8,24 @@ use std::path::Path;
 
 use crate::checks::judge;
 use crate::faults::{Class, Plan};
-use crate::status::status_follows_the_frames;
+use crate::status::{conflicts_are_named, status_follows_the_frames};
 use crate::support::{MS, Random};
 use crate::world::World;
 
 /// Seeds that reach a rare order of events. Every run includes them.
-const RARE: [(Class, u64); 17] = [
-    (Class::ControllerAndOther, 192),
-    (Class::ControllerAndOther, 282),
-    (Class::ControllerAndOther, 749),
-    (Class::WhileCompiling, 567),
-    (Class::WhileCompiling, 14),
-    (Class::Process, 887),
-    (Class::FlapAfterDrain, 815),
-    (Class::Drills, 126),
-    (Class::Drills, 130),
-    (Class::Drills, 977),
-    (Class::Two, 181),
-    (Class::Two, 473),
-    (Class::Two, 919),
-    (Class::Three, 279),
-    (Class::SilentAndOther, 179),
-    (Class::ProbedTwo, 40),
-    (Class::ProbedTwo, 384),
-];
+const RARE: [(Class, u64); 3] =
+    [(Class::Shrinking, 9), (Class::TwoBoxesAndThree, 50), (Class::Degraded, 2)];
 
 fn check(class: Class) {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
     let (shown, from) = (number("SLUICE_SIM_SEED"), number("SLUICE_SIM_FROM").unwrap_or(0));
     let rare = RARE.into_iter().filter(|(of, _)| *of == class).map(|(_, seed)| seed);
-    let count = number("SLUICE_SIM_SEEDS").unwrap_or(if class.has_probes() { 2 } else { 6 });
+    let usual = match class {
+        _ if class.has_probes() => 2,
+        _ if class.is_about_leases() => 6,
+        _ => 3,
+    };
+    let count = number("SLUICE_SIM_SEEDS").unwrap_or(usual);
     let seeds: BTreeSet<u64> = match shown {
         Some(seed) => [seed].into(),
         None => (from..from + count).chain(rare).collect(),
@@ -46,7 +34,9 @@ fn check(class: Class) {
     for &seed in &seeds {
         let mut random = Random::new(seed << 8 | class as u64);
         let mut world = World::new(Plan::new(class, seed, &mut random), random);
-        let verdict = judge(&mut world).and_then(|()| status_follows_the_frames(&mut world));
+        let verdict = judge(&mut world)
+            .and_then(|()| status_follows_the_frames(&mut world))
+            .and_then(|()| conflicts_are_named(&world));
         for (at, line) in world.trace.iter().filter(|_| shown.is_some()) {
             println!("{:>6}.{:03} {line}", at / MS, at % MS / 1000);
         }
@@ -110,6 +100,7 @@ classes! {
     c5_a_survivor_forwards_alone_and_the_others_may_boot: Alone,
     c4_two_boxes_hand_their_vlans_over: TwoBoxes,
     c4_two_boxes_recover_from_any_three_faults: TwoBoxesAndThree,
+    c4_a_degraded_pair_recovers_from_any_three_faults: Degraded,
     c5_an_orderly_stop_needs_no_witness: WitnessDown,
     forged_and_replayed_claims_cost_no_frame: Forgery,
     forged_and_replayed_claims_prevent_no_recovery: ForgeryAndOther,

@@ -69,15 +69,17 @@ impl World {
     }
 
     /// On a full disk the log still has its reserve.
-    fn replicates(&self, one: usize, other: usize) -> bool {
-        self.connects(one, other)
-            && ![one, other].iter().any(|host| self.has(*host, &[Kind::HungDisk]))
+    fn can_store(&self, host: usize) -> bool {
+        !self.has(host, &[Kind::HungDisk])
     }
 
     pub(crate) fn has_quorum(&self, host: usize) -> bool {
         self.cluster_of(host).is_some_and(|cluster| {
             let voters = &self.clusters[cluster].voters;
-            let reached = voters.iter().filter(|voter| self.replicates(host, site::index(**voter)));
+            let reached = voters
+                .iter()
+                .map(|voter| site::index(*voter))
+                .filter(|voter| self.connects(host, *voter) && self.can_store(*voter));
             reached.count() > voters.len() / 2
         })
     }
@@ -89,7 +91,7 @@ impl World {
     fn elect(&mut self, cluster: usize) -> Option<NodeId> {
         let may_lead = |voter: &NodeId| {
             let host = site::index(*voter);
-            self.cluster_of(host) == Some(cluster) && self.has_quorum(host)
+            self.cluster_of(host) == Some(cluster) && self.can_store(host) && self.has_quorum(host)
         };
         let Cluster { voters, leader, .. } = &self.clusters[cluster];
         if leader.as_ref().is_some_and(may_lead) {
@@ -109,9 +111,15 @@ impl World {
     pub(crate) fn replicate(&mut self, host: usize) -> Option<(NodeId, Arc<Replicated>)> {
         let cluster = self.cluster_of(host)?;
         let leader =
-            self.elect(cluster).filter(|leader| self.replicates(host, site::index(*leader)))?;
+            self.elect(cluster).filter(|leader| self.connects(host, site::index(*leader)))?;
         let state = Arc::clone(&self.clusters[cluster].state);
-        if self.hosts[host].disk.store.as_ref().is_none_or(|stored| !Arc::ptr_eq(stored, &state)) {
+        if self.can_store(host)
+            && self.hosts[host]
+                .disk
+                .store
+                .as_ref()
+                .is_none_or(|stored| !Arc::ptr_eq(stored, &state))
+        {
             self.disk_mut(host).store = Some(Arc::clone(&state));
         }
         Some((leader, state))

@@ -32,6 +32,7 @@ pub(crate) enum Kind {
     Blackhole,
     Drain,
     ForcedDrain,
+    Undrain,
     Drill,
     TrunkDrill,
     /// Its switch port keeps carrier, and passes nothing.
@@ -64,7 +65,7 @@ pub(crate) enum Kind {
     ClonedDisk,
     /// It can write only to the log's reserve.
     FullDisk,
-    /// It can write nothing.
+    /// It can write nothing, and follows the log in memory.
     HungDisk,
     /// The operator stops it, and moves `state/cluster` aside.
     Refound,
@@ -216,6 +217,8 @@ pub(crate) enum Class {
     Forgery,
     /// The same during two faults.
     ForgeryAndOther,
+    /// Any three faults come and go while the witness or the management switch stays off.
+    Degraded,
 }
 
 /// Which gateways are expected to forward in the end, of those that run, have a trunk and are not drained.
@@ -225,6 +228,8 @@ pub(crate) enum Promise {
     Majority,
     /// All.
     Survivor,
+    /// None.
+    Nothing,
 }
 
 /// Faults whose times count from a step of the cluster: a commit, or a gateway's decision to compile.
@@ -264,6 +269,8 @@ pub(crate) struct Plan {
     pub(crate) faults: Vec<Fault>,
     pub(crate) trigger: Option<Trigger>,
     pub(crate) promise: Promise,
+    /// From then on no VLAN lacks a forwarder for longer than a hand-over takes.
+    pub(crate) seamless_from: Option<u64>,
 }
 
 impl Plan {
@@ -301,7 +308,7 @@ impl Plan {
             | Class::Alone
             | Class::Forgery
             | Class::ForgeryAndOther => &[Layout::Pair, Layout::Trio, Layout::Mlag, Layout::Stp],
-            Class::TwoBoxes | Class::TwoBoxesAndThree | Class::WitnessDown => {
+            Class::TwoBoxes | Class::TwoBoxesAndThree | Class::Degraded | Class::WitnessDown => {
                 &[Layout::Pair, Layout::Pair, Layout::Mlag, Layout::Stp]
             }
             Class::Anycast => &[Layout::Pair, Layout::Mlag],
@@ -314,12 +321,21 @@ impl Plan {
             | Class::NoManagementAndOther
             | Class::Refounded
             | Class::Alone
-            | Class::WitnessDown => Promise::Survivor,
+            | Class::WitnessDown
+            | Class::Degraded => Promise::Survivor,
             _ => Promise::Majority,
         };
         let (layout, arbitration) = (random.pick(layouts), Arbitration::Majority);
-        let mut plan =
-            Self { class, layout, arbitration, timers, faults: Vec::new(), trigger: None, promise };
+        let mut plan = Self {
+            class,
+            layout,
+            arbitration,
+            timers,
+            faults: Vec::new(),
+            trigger: None,
+            seamless_from: None,
+            promise,
+        };
         match plan.draw(random) {
             Some(faults) => plan.faults = faults,
             None => Script::write(&mut plan, random),

@@ -9,6 +9,9 @@ use crate::site::{Arbitration, HOSTS};
 use crate::support::MS;
 use crate::world::World;
 
+/// The longest gap of a fail-over or a hand-over, in milliseconds on the default timers.
+const HAND_OVER: u64 = 400;
+
 /// A VLAN has got another forwarder.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Move {
@@ -24,6 +27,10 @@ pub(crate) struct Forwarders {
     pub(crate) overlap: Option<String>,
     /// When VLANs had two forwarders within the first limit of `docs/design/claims.md`.
     pub(crate) split_brains: Vec<Range<u64>>,
+    /// The first outage after [`Plan::seamless_from`](crate::faults::Plan::seamless_from).
+    pub(crate) outage: Option<String>,
+    /// When each VLAN was last seen to have a working forwarder.
+    up_at: [u64; 2],
     /// For each pair of gateways: until when they may not know of each other.
     apart_until: [[u64; HOSTS]; HOSTS],
 }
@@ -61,6 +68,27 @@ impl World {
 
     pub(crate) fn forwards(&self, host: usize, vlan: usize) -> bool {
         self.hosts[host].forwards_until[vlan] > self.now
+    }
+
+    pub(crate) fn is_down(&self, vlan: usize) -> bool {
+        let works = |host| {
+            self.forwards(host, vlan) && self.has_trunk(host) && !self.has(host, &[Kind::Dark])
+        };
+        !self.plan.layout.gateways().any(works)
+    }
+
+    pub(crate) fn note_outages(&mut self) {
+        let Some(from) = self.plan.seamless_from else { return };
+        for vlan in 0..2 {
+            let since = self.forwarders.up_at[vlan].max(from);
+            if !self.is_down(vlan) {
+                self.forwarders.up_at[vlan] = self.now;
+            } else if self.now > since + self.plan.scaled(HAND_OVER) {
+                self.forwarders
+                    .outage
+                    .get_or_insert_with(|| format!("VLAN {vlan} is down from {} ms", since / MS));
+            }
+        }
     }
 
     fn note_overlap(&mut self, host: usize, other: usize, vlan: usize) {

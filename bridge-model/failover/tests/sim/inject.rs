@@ -69,17 +69,16 @@ impl World {
         faults.swap_remove(faults.iter().position(|one| *one == kind).unwrap());
         match kind {
             _ if kind == Kind::Stop || POWER_OFF.contains(&kind) => self.start(host),
-            Kind::Drain | Kind::ForcedDrain => {
-                self.commit(ORIGINAL, Action::Undrain(self.member(host)));
-            }
+            Kind::Drain | Kind::ForcedDrain => self.command(Kind::Undrain, host),
             Kind::ForwardAlone => self.run_task(host, None, Task::ForwardAlone(false)),
             _ => {}
         }
     }
 
-    /// Changes the members or the site. The operator repeats the command until it succeeds.
+    /// The operator repeats these commands until they succeed.
     pub(crate) fn command(&mut self, kind: Kind, host: usize) {
         let done = match kind {
+            Kind::Undrain => self.commit(ORIGINAL, Action::Undrain(self.member(host))).map(drop),
             Kind::Join => self.join(host),
             Kind::Remove => self.commit(ORIGINAL, Action::Expel(self.member(host))).map(drop),
             Kind::DeleteTrunk => {

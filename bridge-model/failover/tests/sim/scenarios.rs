@@ -39,9 +39,14 @@ impl<'a> Script<'a> {
             Class::Refounded | Class::Alone => script.recovery(),
             Class::TwoBoxes => script.two_boxes(),
             Class::TwoBoxesAndThree => script.two_boxes_and_three(),
+            Class::Degraded => script.degraded(),
             Class::WitnessDown => script.witness_down(),
             Class::Forgery | Class::ForgeryAndOther => script.forgery(),
             _ => {}
+        }
+        // The clone runs in place of a gateway that is silent for good, and nothing says which of the two is the original.
+        if script.plan.has(&[ClonedDisk]) && script.plan.arbitration != Arbitration::Majority {
+            script.plan.promise = Promise::Nothing;
         }
     }
 
@@ -99,6 +104,19 @@ impl<'a> Script<'a> {
         self.wait(least, most);
     }
 
+    fn expect_no_outage(&mut self) {
+        self.plan.seamless_from = Some(self.now);
+    }
+
+    /// Perhaps a last hand-over, which shows whether the faults have left something behind.
+    fn maybe_hand_over(&mut self) {
+        if self.maybe() {
+            self.after_all(4500, 5000);
+            self.expect_no_outage();
+            self.begin(&[Trunk, Stop], self.one);
+        }
+    }
+
     fn maybe_two_boxes(&mut self) {
         if self.plan.layout != Layout::Trio && self.random.below(3) == 0 {
             self.without_witness();
@@ -114,6 +132,7 @@ impl<'a> Script<'a> {
     fn fail_over_without_management(&mut self) {
         self.begin(&[ManagementSwitch], 0);
         self.wait(0, 1500);
+        self.expect_no_outage();
         let kinds = [Trunk, Stop, Crash];
         self.begin(&kinds[..if self.plan.layout == Layout::Trio { 3 } else { 2 }], self.one);
     }
@@ -134,6 +153,9 @@ impl<'a> Script<'a> {
         self.maybe_two_boxes();
         if self.maybe() {
             self.begin(&[Management], self.one);
+        }
+        if self.plan.arbitration == Arbitration::Majority {
+            self.expect_no_outage();
         }
         self.passing(self.wrong_disks(), self.one);
         if self.plan.faults[0].kind == EmptyDisk {
@@ -220,10 +242,14 @@ impl<'a> Script<'a> {
                 self.passing(&[Crash, Stop, Trunk, Pause], self.one);
             }
         }
-        self.after_all(100, 2000);
+        self.after_all(100, 2500);
+        if self.now > self.plan.last_change() + self.plan.scaled(1300) {
+            self.expect_no_outage();
+        }
         let returning = self.random.pick(&[0, 1, 2, 2]);
         if let Some(alone) = alone.filter(|_| returning == 2 && self.maybe()) {
             self.end(alone);
+            self.plan.seamless_from = None;
         }
         lost.rotate_left(self.random.pick(&[0, 1]));
         for fault in &lost[..returning] {
@@ -241,15 +267,25 @@ impl<'a> Script<'a> {
             self.passing(kinds, self.other);
             self.after_all(1500, 2000);
         }
-        self.begin(kinds, self.one);
+        let last = self.begin(kinds, self.one);
+        if self.plan.faults[last].kind != Crash {
+            self.expect_no_outage();
+        }
     }
 
     fn two_boxes_and_three(&mut self) {
         self.without_witness();
         (0..3).for_each(|_| self.then_any(&OF_A_GATEWAY));
+        self.maybe_hand_over();
+    }
+
+    fn degraded(&mut self) {
+        self.begin(&[Crash, ManagementSwitch], WITNESS);
+        (0..3).for_each(|_| self.then_any(&OF_A_GATEWAY[..7]));
     }
 
     fn witness_down(&mut self) {
+        self.expect_no_outage();
         let witness = self.begin(&[Crash, Stop, Management], WITNESS);
         self.wait(0, 1500);
         if self.maybe() {
@@ -269,6 +305,7 @@ impl<'a> Script<'a> {
         if self.plan.class == Class::ForgeryAndOther {
             self.then_any(&[Stop, Crash, Drain]);
             self.then_any(&OF_A_GATEWAY);
+            self.maybe_hand_over();
         }
     }
 }

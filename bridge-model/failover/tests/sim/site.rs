@@ -2,7 +2,7 @@
 
 use std::fmt::Write as _;
 use std::net::IpAddr;
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 
 use bridge_model::election;
 use bridge_model::replicated::{Member, MemberRole, NodeId, WallTime};
@@ -106,7 +106,9 @@ pub(crate) fn index_at(address: IpAddr) -> usize {
 }
 
 pub(crate) fn name(host: usize) -> Name {
-    ["h0", "h1", "h2", "h3"][host].parse().unwrap()
+    static NAMES: LazyLock<[Name; HOSTS]> =
+        LazyLock::new(|| ["h0", "h1", "h2", "h3"].map(|name| name.parse().unwrap()));
+    NAMES[host].clone()
 }
 
 pub(crate) fn index_of(name: &Name) -> usize {

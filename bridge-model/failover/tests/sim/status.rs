@@ -4,13 +4,15 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use bridge_model::types::Name;
+use failover::claims::Cause;
 use failover::coverage::{self, Coverage, Evidence, FRESH, HOLD, Monitor, Sightings};
 use failover::gateway::Host;
 
 use crate::checks::Verdict;
+use crate::cluster::ORIGINAL;
 use crate::data_plane::DataPlane;
 use crate::faults::Kind;
-use crate::site::{self, HOSTS, VOTERS};
+use crate::site::{self, Arbitration, HOSTS, Layout, VOTERS};
 use crate::support::MS;
 use crate::world::{Happening, World};
 
@@ -87,13 +89,6 @@ impl World {
         status.coverage = status.monitor.judge(now, &state.topology, evidence);
     }
 
-    fn is_down(&self, vlan: usize) -> bool {
-        let works = |host| {
-            self.forwards(host, vlan) && self.has_trunk(host) && !self.has(host, &[Kind::Dark])
-        };
-        !self.plan.layout.gateways().any(works)
-    }
-
     /// The first member whose status is wrong. One that lacks a majority, or has lost sight of a gateway, may be unable
     /// to tell; other conditions say so.
     fn wrong_status(&self) -> Option<String> {
@@ -131,4 +126,27 @@ pub(crate) fn status_follows_the_frames(world: &mut World) -> Verdict {
         world.run_until(world.now.max(world.plan.last_change() + world.plan.scaled(1000) + delay));
     }
     world.wrong_status().map_or(Ok(()), Err)
+}
+
+/// Gateways of two clusters both name the conflict, if one of them holds leases. Those of one cluster report none.
+pub(crate) fn conflicts_are_named(world: &World) -> Verdict {
+    let gateways = || world.plan.layout.gateways().filter(|host| world.is_running(*host));
+    let is_one_cluster = gateways().all(|host| world.cluster_of(host) == Some(ORIGINAL));
+    let is_split = gateways()
+        .any(|host| world.cluster_of(host) == Some(ORIGINAL) && world.has_quorum(host))
+        && gateways().any(|host| world.cluster_of(host) > Some(ORIGINAL))
+        && world.plan.arbitration == Arbitration::Majority
+        && world.plan.layout == Layout::Pair;
+    for host in gateways() {
+        let mut conflicts = world.data_plane(host).unwrap().gateway.claims().conflicts();
+        conflicts.retain(|one| one.cause != Cause::Unverified || !world.plan.has(&[Kind::Forgery]));
+        match conflicts.first() {
+            Some(conflict) if is_one_cluster => {
+                return Err(format!("false alarm on h{host}: {conflict}"));
+            }
+            None if is_split => return Err(format!("unnoticed conflict: h{host} reports none")),
+            _ => {}
+        }
+    }
+    Ok(())
 }

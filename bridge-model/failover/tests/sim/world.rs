@@ -244,6 +244,7 @@ impl World {
 
     fn surroundings(&mut self, host: usize) -> Surroundings {
         self.note_contacts(host);
+        self.note_outages();
         let log = self.replicate(host);
         let members: Vec<usize> =
             (0..HOSTS).filter(|one| *one != host && self.connects(host, *one)).collect();
