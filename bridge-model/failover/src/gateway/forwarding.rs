@@ -75,12 +75,29 @@ impl Gateway {
         self.restart_needs_lease = needs_lease;
         let lost = running.zip(leases.as_ref()).filter(|(old, new)| self.was_fenced(old, new));
         let lost = lost.map(|(_, new)| vids::of_gates(&new.assignments, |_, _| true));
+        let mut lost = lost.unwrap_or_default();
+        let [before, after] =
+            [&view.verdicts, &verdicts].map(|one| self.adopted_by_siblings(one.as_ref()));
+        vids::add(&mut lost, &vids::without(&after, &before));
         let change = Change { leases, passed_over, verdicts, fenced, needs_lease };
         self.actions.push(Action::Compile(Box::new(change)));
-        self.announce_moved(now, &gained, &lost.unwrap_or_default());
+        self.announce_moved(now, &gained, &lost);
         if let Some(opened) = opened.filter(|vids| !vids.is_empty()) {
             self.announce_rerouted(now, &opened);
         }
+    }
+
+    /// An adopter may lack the cluster's MACs, and its recent ones leave out the VMs of other gateways.
+    fn adopted_by_siblings(&self, verdicts: Option<&Verdicts>) -> Vids {
+        let mut adopted = Vids::new();
+        for (segment, verdict) in verdicts.into_iter().flatten() {
+            for (host, vids) in &verdict.adopted {
+                if *host != self.host && self.claims.is_shared(segment) {
+                    adopted.entry(segment.clone()).or_default().add(vids);
+                }
+            }
+        }
+        adopted
     }
 
     /// Whether other hosts may have forgotten this host's VMs. They learn them anew only when the fence has ended, so its

@@ -13,8 +13,12 @@ use crate::support::{MS, Random};
 use crate::world::World;
 
 /// Seeds that reach a rare order of events. Every run includes them.
-const RARE: [(Class, u64); 3] =
-    [(Class::Shrinking, 9), (Class::TwoBoxesAndThree, 50), (Class::Degraded, 2)];
+const RARE: [(Class, u64); 4] = [
+    (Class::Shrinking, 9),
+    (Class::TwoBoxesAndThree, 50),
+    (Class::Degraded, 2),
+    (Class::Degraded, 42),
+];
 
 fn check(class: Class) {
     let number = |name| std::env::var(name).ok().map(|text| text.parse::<u64>().expect(name));
