@@ -1,6 +1,7 @@
 //! Tells the cluster which VLANs the workers forward, and which other gateways this host hears.
 
 use std::sync::Arc;
+use std::sync::mpsc::{self, RecvTimeoutError};
 use std::time::Duration;
 
 use bridge_model::types::{InterfaceId, Name};
@@ -19,13 +20,21 @@ use crate::status::STALLED;
 /// Time between two samples.
 const INTERVAL: Duration = Duration::from_millis(250);
 
-/// Runs apart from the cluster agent, which waits for compiles: a stale sample would hide an outage.
+/// Samples until the future is dropped. A stale sample would hide an outage, so this takes a thread of its own and
+/// waits neither for a compile nor for a reader of the status, which a stalled worker can hold up.
 pub async fn report(cluster: Cluster, shared: Arc<Shared>, keeper: Arc<Keeper>) {
-    loop {
-        cluster.report_sightings(sightings(&cluster, &shared, &keeper));
-        shared.observed.lock().vlan_faults = VlanFault::all(&cluster.coverage());
-        tokio::time::sleep(INTERVAL).await;
-    }
+    let (_running, stopped) = mpsc::channel::<()>();
+    let sampler = tokio::task::spawn_blocking(move || {
+        while stopped.recv_timeout(INTERVAL) == Err(RecvTimeoutError::Timeout) {
+            cluster.report_sightings(sightings(&cluster, &shared, &keeper));
+            let faults = VlanFault::all(&cluster.coverage());
+            if let Some(mut observed) = shared.observed.try_lock_for(INTERVAL) {
+                observed.vlan_faults = faults;
+            }
+        }
+    });
+    // A panic there has been reported.
+    drop(sampler.await);
 }
 
 /// The linked VLANs that the workers forward at this instant.
