@@ -157,7 +157,7 @@ pub(crate) enum Class {
     LastGateway,
     /// All gateways lose the underlay.
     NoUnderlay,
-    /// All gateways are drained. One restarts after the other is called back.
+    /// All gateways are drained. One restarts after the other is called back, and may hear no claims at first.
     Vacancy,
     /// Any two faults.
     Two,
@@ -444,16 +444,23 @@ impl Plan {
                     lasting(Drain, (first + 1 + one) % 3, within(random, 0, 400)),
                 ]
             }
-            Class::Vacancy => vec![
-                passing(Drain, other, 0, self.scaled(1200)),
-                lasting(ForcedDrain, one, self.scaled(400)),
-                passing(
-                    random.pick(&[Crash, Stop]),
-                    one,
-                    self.scaled(900),
-                    within(random, 1000, 1500),
-                ),
-            ],
+            Class::Vacancy => {
+                let mut faults = vec![
+                    passing(Drain, other, 0, self.scaled(1200)),
+                    lasting(ForcedDrain, one, self.scaled(400)),
+                    passing(
+                        random.pick(&[Crash, Stop]),
+                        one,
+                        self.scaled(900),
+                        within(random, 1000, 1500),
+                    ),
+                ];
+                if random.pick(&[true, false]) {
+                    let cut = |kind| passing(kind, one, self.scaled(1800), self.scaled(2000));
+                    faults.extend([Partition, Blackhole, Apart].map(cut));
+                }
+                faults
+            }
             Class::WhileCompiling => vec![lasting(Crash, one, 0)],
             Class::Two | Class::Anycast | Class::ProbedTwo | Class::TwoAmidChanges => {
                 self.several(&[&KINDS, &KINDS], start, random)

@@ -144,7 +144,7 @@ impl<'a> Script<'a> {
         self.then_any(&OF_A_GATEWAY);
     }
 
-    /// A switch does not aggregate the link of a clone, which has the LACP port number of the original.
+    /// In mode `mlag` no claim reaches a full clone, which is a known limit.
     fn wrong_disks(&self) -> &'static [Kind] {
         &WRONG_DISKS[..if self.plan.layout == Layout::Mlag { 4 } else { 5 }]
     }
