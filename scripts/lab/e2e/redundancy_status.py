@@ -4,21 +4,26 @@ import contextlib
 import json
 import os
 import pathlib
+import time
 
 from .. import numbered
 from ..capture import Port
-from ..netns import PATIENCE, held_up, run as execute, wait_until
+from ..netns import PATIENCE, held_up, wait_until
+from ..netns import run as execute
+from ..timers import LEASE_SECONDS
 from .pair import COMPUTE, GATEWAYS, VID, WITNESS, Pair
 
 _SERVER, _VM = 210, 211
 _RARP = 0x8035
 _PROBLEMS = 12
+_HOLD_SECONDS = 3 + LEASE_SECONDS
 
 
 def run(report):
     report.title("Status follows the frames, and unicast follows the forwarder")
     with Pair(report) as pair:
         pair.form()
+        _management_lost(report, pair)
         _stalled_worker(report, pair)
         _silent_end_hosts(report, pair)
 
@@ -27,10 +32,29 @@ def _on_witness(pair, *command):
     return execute(os.environ["SLUICE"], "--endpoints", f"unix:{pair.witness.socket}", *command, check=False)
 
 
+def _cluster(pair):
+    return json.loads(_on_witness(pair, "cluster", "status", "-o", "json").stdout)
+
+
+def _management_lost(report, pair):
+    """The witness no longer hears the forwarder, and the other gateway does."""
+    wait_until(pair.is_redundant, 30, 0.1)
+    name = pair.holder()
+    pair.management.cut(name)
+    pair.gateways[COMPUTE].wait_reason("MEMBER_SILENT")
+    time.sleep(_HOLD_SECONDS)
+    seen = _cluster(pair)
+    report.check("the forwarder loses its management link: the witness counts one forwarder, and raises no alarm",
+                 sum(member.get("forwardedVlans", 0) for member in seen["members"]) == 1
+                 and "VLANS_D" not in str(seen["notes"]), seen)
+    pair.management.heal(name)
+    pair.settle()
+
+
 def _stalled_worker(report, pair):
     """The forwarder keeps its lease and its assignment, and forwards nothing."""
     def health():
-        return json.loads(_on_witness(pair, "cluster", "status", "-o", "json").stdout)["health"]
+        return _cluster(pair)["health"]
 
     wait_until(pair.is_redundant, 30, 0.1)
     with held_up(pair.gateways[pair.holder()].worker()):
