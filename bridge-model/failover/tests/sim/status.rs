@@ -131,7 +131,10 @@ pub(crate) fn status_follows_the_frames(world: &mut World) -> Verdict {
 /// Gateways of two clusters both name the conflict, if one of them holds leases. Those of one cluster report none.
 pub(crate) fn conflicts_are_named(world: &World) -> Verdict {
     let gateways = || world.plan.layout.gateways().filter(|host| world.is_running(*host));
-    let is_one_cluster = gateways().all(|host| world.cluster_of(host) == Some(ORIGINAL));
+    // An old disk rightly shows as a conflict until the log reaches it.
+    let is_current = |host| world.has_quorum(host) || !world.plan.has(&[Kind::OldDisk]);
+    let is_one_cluster =
+        gateways().all(|host| world.cluster_of(host) == Some(ORIGINAL) && is_current(host));
     let is_split = gateways()
         .any(|host| world.cluster_of(host) == Some(ORIGINAL) && world.has_quorum(host))
         && gateways().any(|host| world.cluster_of(host) > Some(ORIGINAL))
