@@ -102,6 +102,7 @@ impl World {
                 store: own.store.filter(|_| self.random.pick(&[true, false])),
                 ..own
             },
+            Kind::DamagedStore => Disk { store: None, ..own },
             Kind::Refound => Disk { identity: None, store: None, ..own },
             _ => own,
         };

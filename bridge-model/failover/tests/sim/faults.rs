@@ -59,6 +59,8 @@ pub(crate) enum Kind {
     OldDisk,
     /// It crashes, and boots with files of different ages. Its store may be damaged.
     TornDisk,
+    /// It crashes, and then refuses its store.
+    DamagedStore,
     /// It crashes, and boots with the state folder of another gateway.
     ClonedState,
     /// The same, with that gateway's node file too. Packets for their addresses reach the original.
@@ -103,7 +105,8 @@ use Kind::{
 pub(crate) const SILENT: [Kind; 3] = [PortDead, PortMute, PortDeaf];
 
 /// The faults that end the process at once, and start it when they end.
-pub(crate) const POWER_OFF: [Kind; 7] = [
+pub(crate) const POWER_OFF: [Kind; 8] = [
+    Kind::DamagedStore,
     Crash,
     Kind::EmptyDisk,
     Kind::OldDisk,
@@ -157,7 +160,7 @@ pub(crate) enum Class {
     LastGateway,
     /// All gateways lose the underlay.
     NoUnderlay,
-    /// All gateways are drained. One restarts after the other is called back, and may hear no claims at first.
+    /// All gateways are drained. One restarts after the other is called back, perhaps without claims or a store to go by.
     Vacancy,
     /// Any two faults.
     Two,
@@ -458,6 +461,7 @@ impl Plan {
                 if random.pick(&[true, false]) {
                     let cut = |kind| passing(kind, one, self.scaled(1800), self.scaled(2000));
                     faults.extend([Partition, Blackhole, Apart].map(cut));
+                    faults[2].kind = Kind::DamagedStore;
                 }
                 faults
             }
