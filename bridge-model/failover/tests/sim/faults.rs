@@ -447,24 +447,7 @@ impl Plan {
                     lasting(Drain, (first + 1 + one) % 3, within(random, 0, 400)),
                 ]
             }
-            Class::Vacancy => {
-                let mut faults = vec![
-                    passing(Drain, other, 0, self.scaled(1200)),
-                    lasting(ForcedDrain, one, self.scaled(400)),
-                    passing(
-                        random.pick(&[Crash, Stop]),
-                        one,
-                        self.scaled(900),
-                        within(random, 1000, 1500),
-                    ),
-                ];
-                if random.pick(&[true, false]) {
-                    let cut = |kind| passing(kind, one, self.scaled(1800), self.scaled(2000));
-                    faults.extend([Partition, Blackhole, Apart].map(cut));
-                    faults[2].kind = Kind::DamagedStore;
-                }
-                faults
-            }
+            Class::Vacancy => self.vacancy(one, start, random),
             Class::WhileCompiling => vec![lasting(Crash, one, 0)],
             Class::Two | Class::Anycast | Class::ProbedTwo | Class::TwoAmidChanges => {
                 self.several(&[&KINDS, &KINDS], start, random)
@@ -489,6 +472,23 @@ impl Plan {
             ),
             _ => return None,
         })
+    }
+
+    fn vacancy(&self, host: usize, start: u64, random: &mut Random) -> Vec<Fault> {
+        let at = |ms| start + self.scaled(ms);
+        let fault = |kind, host, begin, end| Fault { kind, host, begin: at(begin), end };
+        let restart = random.pick(&[Crash, Stop, Kind::DamagedStore, Kind::DamagedStore]);
+        let mut faults = vec![
+            fault(Drain, 1 - host, 0, Some(at(1200))),
+            fault(ForcedDrain, host, 400, None),
+            fault(restart, host, 900, Some(random.between(at(1900), at(2400)))),
+        ];
+        if restart == Kind::DamagedStore {
+            faults.extend(
+                [Partition, Blackhole, Apart].map(|kind| fault(kind, host, 1800, Some(at(3800)))),
+            );
+        }
+        faults
     }
 
     /// One fault from each list, close together or far apart.

@@ -299,7 +299,7 @@ impl World {
             match output {
                 Output::Tell(event) => process.tell(&mut io, event),
                 Output::TrunkReport(to, report) => {
-                    process.paths.send(&mut io, to, Message::TrunkReport(report))
+                    process.paths.send(&mut io, to, Message::TrunkReport(report));
                 }
                 output => outputs.push(output),
             }
