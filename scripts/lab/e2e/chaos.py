@@ -109,7 +109,7 @@ class Chaos:
 
     def play(self, title, kind, draw):
         """Injects one fault, repairs it and reports the verdict. True if it passed."""
-        rack, began = self.rack, time.monotonic()
+        rack, began = self.rack, time.time()
         self.draw, self.steps = draw, []
         offsets = {name: log.stat().st_size for name, log in rack.logs().items()}
         problems = []
@@ -119,8 +119,8 @@ class Chaos:
         except (LabError, subprocess.TimeoutExpired) as error:
             problems.append(str(error))
         problems += rack.violations().splitlines()
-        story = "; ".join(step for _, step in self.steps)
-        rack.report.check(f"{title}, {kind}: {story} ({time.monotonic() - began:.0f} s)", not problems, "\n".join(problems))
+        story = "; ".join(f"+{when - began:.0f} s {step}" for when, step in self.steps)
+        rack.report.check(f"{title}, {kind}: {story} ({time.time() - began:.0f} s)", not problems, "\n".join(problems))
         if problems:
             self._explain(offsets)
         return not problems
