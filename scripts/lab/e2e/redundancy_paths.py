@@ -1,8 +1,12 @@
 """Heartbeats take the management network and the underlay: the loss of either one stops nothing."""
 
+import contextlib
+import socket
+
+from ..capture import Port
 from ..netns import wait_until
 from ..timers import Stalls, check_lossless
-from .pair import COMPUTE, GATEWAYS, WITNESS, Pair
+from .pair import COMPUTE, GATEWAYS, VNI, WITNESS, Pair
 from .redundancy_lease import whole
 
 _LOST = "HEARTBEAT_PATH_LOST"
@@ -39,6 +43,14 @@ def _roles(pair):
     return GATEWAYS if pair.forwarder() == GATEWAYS[0] else GATEWAYS[::-1]
 
 
+def _unicast_targets(pair):
+    """The VTEPs to which the compute host tunnels unicast frames."""
+    with contextlib.closing(Port(pair.fabric.space, COMPUTE)) as cable:
+        _flows(pair)
+        packets = [frame.raw for frame in cable.recorder.since()]
+    return {socket.inet_ntoa(raw[30:34]) for raw in packets if raw[46:49] == VNI.to_bytes(3, "big") and not raw[50] & 1}
+
+
 def _underlay(report, pair):
     gateway = pair.gateways[GATEWAYS[0]]
     mend = pair.drop_host_messages(gateway.name)
@@ -62,8 +74,9 @@ def _switch(report, pair):
     plug = pair.unplug(old)
     report.check(f"the trunk of {old} is cut too: {new} takes over", _flows(pair) and pair.forwarder() == new)
     plug()
-    # With its trunk back, the old forwarder redirects nothing.
-    report.check(f"that trunk returns: {COMPUTE} still sends to {new}", _flows(pair, 2) and pair.forwarder() == new)
+    report.check(f"that trunk returns: {new} goes on", _flows(pair) and pair.forwarder() == new)
+    targets = _unicast_targets(pair)
+    report.check(f"{COMPUTE} has heard of the failure, and needs no redirect", targets == {pair.fabric.legs[new].v4}, targets)
     for heal in heals:
         heal()
     report.check("the switch returns, and so does redundancy", pair.settle() and _is_well(pair))
