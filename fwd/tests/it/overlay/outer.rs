@@ -7,6 +7,7 @@ use bridge_model::compile::{Encapsulation, HostView, UnderlayLinkTable, Underlay
 use bridge_model::types::{InterfaceId, MacAddr, Tpid, VlanId, VlanTag, Vni};
 use wire::checksum::internet;
 use wire::ethernet;
+use wire::host_message::{self, Carrier};
 use wire::ip::{self, Datagram};
 use wire::membership::group_mac;
 use wire::neighbor::Arp;
@@ -23,6 +24,7 @@ enum Load {
     Udp { port: u16 },
     Other { protocol: u8, first: u8 },
     Query,
+    Message(Carrier),
 }
 
 /// Where and between whom.
@@ -80,6 +82,9 @@ fn way(
             first: random.pick(&[8, 128, 135, 136]),
         },
         6 if random.one_in(2) => Load::Query,
+        7 if random.one_in(3) => {
+            Load::Message(random.pick(&[Carrier::Gre, Carrier::Vxlan(4789), Carrier::Vxlan(8472)]))
+        }
         2..=5 => Load::Gre {
             flags: random
                 .pick(&[0x2000, 0x2000, 0x2000, 0xa000, 0x3000, 0xb000, 0, 0x2001, 0x6000]),
@@ -198,6 +203,11 @@ fn ip_frame(random: &mut Random, way: &Way, load: &Load) -> Vec<u8> {
         Load::Gre { flags } => (47, gre(random, way, *flags, &inner)),
         Load::Query if way.source.is_ipv4() => (2, vec![0x11, 100, 0xee, 0x9b, 0, 0, 0, 0]),
         Load::Query => (0, [&[58, 0, 5, 2, 0, 0, 1, 0, 130][..], &[0; 23]].concat()),
+        Load::Message(carrier) => {
+            let packet = host_message::build((way.source, way.destination), *carrier, &[7; 40]);
+            let header_len = if way.source.is_ipv4() { 20 } else { 40 };
+            (if *carrier == Carrier::Gre { 47 } else { 17 }, packet.unwrap().split_off(header_len))
+        }
         Load::Udp { port } => (17, datagram(random, way, *port, &inner)),
         Load::Other { protocol, first } => (*protocol, [&[*first, 0, 0, 0][..], &inner].concat()),
     };
