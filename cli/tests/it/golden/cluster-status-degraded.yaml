@@ -19,6 +19,7 @@ members:
   supportedLogVersion: 2
   health: HEALTH_UNSPECIFIED
   findings: []
+  furtherAddresses: []
   forwardedVlans: 3
   takeovers: []
 - name: gw-b
@@ -35,6 +36,7 @@ members:
   supportedLogVersion: 2
   health: HEALTH_UNSPECIFIED
   findings: []
+  furtherAddresses: []
   forwardedVlans: 0
   takeovers: []
 - name: w1
@@ -50,6 +52,7 @@ members:
   supportedLogVersion: 2
   health: HEALTH_UNSPECIFIED
   findings: []
+  furtherAddresses: []
   takeovers: []
 health: HEALTH_UNAVAILABLE
 notes:

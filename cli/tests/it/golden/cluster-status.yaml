@@ -20,6 +20,7 @@ members:
   supportedLogVersion: 2
   health: HEALTH_UNSPECIFIED
   findings: []
+  furtherAddresses: []
   forwardedVlans: 3
   takeovers: []
 - name: gw-b
@@ -37,6 +38,7 @@ members:
   supportedLogVersion: 2
   health: HEALTH_UNSPECIFIED
   findings: []
+  furtherAddresses: []
   forwardedVlans: 0
   takeovers: []
 - name: w1
@@ -53,6 +55,7 @@ members:
   supportedLogVersion: 2
   health: HEALTH_UNSPECIFIED
   findings: []
+  furtherAddresses: []
   takeovers: []
 health: HEALTH_OK
 notes: []

@@ -27,6 +27,7 @@ resource:
     - address: 01:80:c2:00:00:21
       action: pass
     trunkProbes: false
+    failoverWithoutWitness: false
 referrers:
 - trunks/trunk0
 - trunks/trunk1

@@ -27,5 +27,6 @@ resources:
     - address: 01:80:c2:00:00:21
       action: pass
     trunkProbes: false
+    failoverWithoutWitness: false
 nextPageToken: ""
 revision: "57"
