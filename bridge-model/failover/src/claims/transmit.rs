@@ -135,7 +135,8 @@ impl Segment {
             basis: context.basis,
             flags: Flags {
                 is_listening: !self.verdict.has_listened,
-                is_settled: self.is_settled(),
+                // A host that has left opens nothing again. Retracting that would end the adoption that it compiles.
+                is_settled: self.is_settled() || self.transmitter.left_at().is_some(),
                 has_resigned: self.has_resigned || context.is_leaving,
                 is_leaving: context.is_leaving,
                 is_for_sibling: false,

@@ -13,7 +13,8 @@ use crate::support::{MS, Random};
 use crate::world::World;
 
 /// Seeds that reach a rare order of events. Every run includes them.
-const RARE: [(Class, u64); 4] = [
+const RARE: [(Class, u64); 5] = [
+    (Class::WitnessDown, 224),
     (Class::Shrinking, 9),
     (Class::TwoBoxesAndThree, 50),
     (Class::Degraded, 2),
