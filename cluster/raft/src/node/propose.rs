@@ -143,8 +143,9 @@ impl Shared {
         let Some(callee) = self.callee(leader, Lane::Control) else { return Attempt::NotTaken };
         let mut limit = deadline.saturating_duration_since(Instant::now());
         if command.request.is_some() {
-            // It may be repeated: better soon, to a new leader.
-            let election = self.timing.election_max * 2 + Duration::from_millis(500);
+            // It may be repeated: better soon, to a new leader. But a leader that asks a silent member for its
+            // log version must have time to say so.
+            let election = self.doubt() + Duration::from_millis(500);
             limit = limit.min(election + EntrySize::of(command).extra_time());
         }
         let message =
