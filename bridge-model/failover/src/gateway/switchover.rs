@@ -11,7 +11,7 @@
 use std::collections::BTreeSet;
 use std::time::Duration;
 
-use bridge_model::assignment::{Gate, GateId, Generation};
+use bridge_model::assignment::{Gate, GateId, Generation, Line};
 use bridge_model::compile::Leases;
 use bridge_model::replicated::NodeId;
 
@@ -115,9 +115,11 @@ impl Gateway {
             return false;
         }
         let is_first = running.is_none_or(|running| self.is_outdated(running));
-        // Nobody waits for a fenced host.
-        let Some(switchover) = self.switchover.as_mut().filter(|_| self.newly_fenced.is_empty())
-        else {
+        // Nobody waits for a fenced gateway. A dead witness is fenced anew in every generation.
+        let gates = self.assignments.iter().flat_map(|known| known.gates());
+        let lines = gates.flat_map(|gate| gate.was.into_iter().chain([gate.line]));
+        let is_urgent = lines.flat_map(Line::holders).any(|host| self.newly_fenced.contains(&host));
+        let Some(switchover) = self.switchover.as_mut().filter(|_| !is_urgent) else {
             return true;
         };
         if switchover.new_forwarders.contains(&me) {
