@@ -83,6 +83,7 @@ fn the_descriptor_set_names_every_file_it_needs_and_every_service() {
         .collect();
     let all = [
         "GatewayCapture",
+        "GatewayRecovery",
         "GatewayCluster",
         "GatewayConfig",
         "GatewayCounters",
@@ -91,7 +92,6 @@ fn the_descriptor_set_names_every_file_it_needs_and_every_service() {
         "GatewayFabric",
         "GatewayInterfaces",
         "GatewayLags",
-        "GatewayRecovery",
         "GatewayState",
         "GatewaySuppression",
         "GatewayTrace",

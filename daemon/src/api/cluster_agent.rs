@@ -17,7 +17,7 @@ use bridge_model::replicated::{
 use bridge_model::topology::RedundancyMode;
 use bridge_model::types::{Name, Revision};
 use cluster::api::{MemberRefusal, still_waiting};
-use cluster::host::{Cluster, Heard, HeartbeatKey, Report, SILENCE, stranded};
+use cluster::host::{Cluster, FaultKind, Heard, HeartbeatKey, Report, SILENCE, stranded};
 use failover::Vids;
 use failover::claims::Setting;
 use failover::gateway::Event;
@@ -211,7 +211,7 @@ impl Agent {
         }
         let names = state.members.iter().map(|member| (member.id, member.name.clone()));
         self.leases.handle(Event::Site(names.collect(), state.assignments.clone()));
-        self.leases.handle(Event::Set(Setting::Drained(self.is_drained(state))));
+        self.resign_if_unfit(state);
         // After a sudden end the store does not know at once that its last entries are decided. Until a
         // leader says so, what was decided last is what the site file is a copy of.
         if state.revision < self.shared.site().revision && !self.is_up_to_date() {
@@ -371,6 +371,13 @@ impl Agent {
         }
     }
 
+    /// A host whose log has diverged runs another site than its cluster, so it adopts no more than a drained one.
+    fn resign_if_unfit(&self, state: &Replicated) {
+        let fault = self.cluster.storage_fault();
+        let is_diverged = fault.is_some_and(|fault| fault.kind == FaultKind::Diverged);
+        self.leases.handle(Event::Set(Setting::Drained(is_diverged || self.is_drained(state))));
+    }
+
     fn is_drained(&self, state: &Replicated) -> bool {
         let me = state.members.by_name(&self.shared.host.name).map(|member| member.id);
         me.is_some_and(|me| state.drained.contains_key(&me))
@@ -394,6 +401,7 @@ impl Agent {
     fn look(&mut self) {
         self.share_key();
         let state = self.cluster.state();
+        self.resign_if_unfit(&state);
         self.hold(&state);
         self.spare_unrelated_hosts(&state);
         let status = self.cluster.status();

@@ -78,20 +78,8 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         };
         add(reason, &format!("certificates/{}", expiry.usage.word()), expiry.message.clone());
     }
-    for member in &view.silent {
-        let tunnel = if dead.contains(member) { ", and the tunnel to it is down" } else { "" };
-        add(
-            Reason::MemberSilent,
-            &format!("members/{member}"),
-            format!("it does not answer{tunnel}"),
-        );
-    }
-    for (member, paths) in &view.lost_paths {
-        add(Reason::HeartbeatPathLost, &format!("members/{member}"), paths_lost(paths));
-    }
-    for refusal in &view.refusals {
-        let message = format!("it cannot run revision {}: {}", refusal.revision, refusal.why);
-        add(Reason::MemberRefuses, &format!("members/{}", refusal.member), message);
+    for (reason, member, message) in of_members(view, dead) {
+        add(reason, &format!("members/{member}"), message);
     }
     if let Some(why) = &observed.unserved {
         add(Reason::ApiUnserved, HOST, why.clone());
@@ -109,6 +97,26 @@ pub(super) fn conditions(observed: &Observed, dead: &BTreeSet<&Name>, list: &mut
         );
         add(Reason::OnTrial, HOST, message);
     }
+}
+
+/// What is wrong with other members.
+fn of_members<'a>(
+    view: &'a ClusterView,
+    dead: &BTreeSet<&Name>,
+) -> Vec<(Reason, &'a Name, String)> {
+    let silent = view.silent.iter().map(|member| {
+        let tunnel = if dead.contains(member) { ", and the tunnel to it is down" } else { "" };
+        (Reason::MemberSilent, member, format!("it does not answer{tunnel}"))
+    });
+    let lost = view
+        .lost_paths
+        .iter()
+        .map(|(member, paths)| (Reason::HeartbeatPathLost, member, paths_lost(paths)));
+    let refusing = view.refusals.iter().map(|refusal| {
+        let message = format!("it cannot run revision {}: {}", refusal.revision, refusal.why);
+        (Reason::MemberRefuses, &refusal.member, message)
+    });
+    silent.chain(lost).chain(refusing).collect()
 }
 
 fn paths_lost(paths: &[Path]) -> String {

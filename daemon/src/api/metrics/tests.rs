@@ -174,6 +174,7 @@ fn the_alerts_and_the_dashboard_use_only_metrics_labels_and_codes_that_exist() {
         let text = std::fs::read_to_string(format!("{ROOT}/packaging/monitoring/{file}")).unwrap();
         // The tests of the rules also give series the labels that Prometheus adds.
         let text = text.replace(['\\', '"'], "").replace("job=sluice, instance=a, ", "");
+        let text = text.replace("job=sluice, instance=b, ", "");
 
         let selectors = text.match_indices("sluice_").map(|(at, _)| &text[at..]);
         let used: BTreeSet<_> = selectors.map(|text| check_selector(text, &families)).collect();
