@@ -266,7 +266,13 @@ fn view(
     let interfaces = interfaces.iter().map(look).collect();
     // Who forwarded by leases may have been replaced since: it waits for one.
     let leases = store.needs_leases().then(Leases::none);
-    HostView { leases, verdicts: Some(Verdicts::new()), ..HostView::new(host.clone(), interfaces) }
+    let quarantine = Quarantine::new(&store.reuse_marker().into(), &PeerRevisions::default());
+    HostView {
+        leases,
+        quarantine,
+        verdicts: Some(Verdicts::new()),
+        ..HostView::new(host.clone(), interfaces)
+    }
 }
 
 fn random<const N: usize>() -> Result<[u8; N], Ending> {
@@ -310,7 +316,6 @@ fn assemble(
     let links = Links::new(MAX_INTERFACES);
     let mut monitor = LinkMonitor::new(links.clone());
     let mut view = view((&facts.name, &store), &interfaces.table, &mut monitor);
-    view.quarantine = Quarantine::new(&store.reuse_marker().into(), &PeerRevisions::default());
     view.system_id = system_id::of_host(&node.state, &facts.name, &own_macs(&interfaces.table));
 
     let layout = CounterLayout::default();

@@ -52,14 +52,14 @@ def _management_lost(report, pair):
 
 
 def _stalled_worker(report, pair):
-    """The forwarder keeps its lease and its assignment, and forwards nothing."""
+    """Both gateways keep their leases, and forward nothing. If only one stalled, BFD would move its VLAN."""
     def health():
         return _cluster(pair)["health"]
 
     wait_until(pair.is_redundant, 30, 0.1)
-    with held_up(pair.gateways[pair.holder()].worker()):
+    with held_up(pair.gateways[GATEWAYS[0]].worker()), held_up(pair.gateways[GATEWAYS[1]].worker()):
         for name, host in pair.gateways.items():
-            report.check(f"the forwarder's worker stalls: {name} reports VLANS_DOWN",
+            report.check(f"the gateways' workers stall: {name} reports VLANS_DOWN",
                          host.wait_reason("VLANS_DOWN"), host.reasons())
         report.check("the witness says FAILED", wait_until(lambda: health() == "HEALTH_FAILED", 20, 0.2), health())
         done = _on_witness(pair, "status", "--all-hosts")

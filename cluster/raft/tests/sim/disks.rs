@@ -26,7 +26,7 @@ use crate::{faults, number, repair};
 /// Enough for each of three faults on a leader and on a follower.
 const SEEDS: u64 = 6;
 
-fn each_seed(scenario: impl AsyncFn(&Arc<World>)) {
+fn each_seed(scenario: impl AsyncFn(&Arc<World>) + Copy) {
     let first = number("SLUICE_SIM_FROM").unwrap_or(1);
     for seed in first..first + number("SLUICE_SIM_SEEDS").unwrap_or(SEEDS) {
         println!("seed {seed}");
