@@ -59,7 +59,8 @@ pub(super) async fn undrain<W: Write>(
     Ok(Exit::Ok)
 }
 
-/// Lets the host that answers forward without the other members, or takes that back.
+/// Lets the host that answers forward without the other members, or takes that back; exit code 7 if some VLAN
+/// is not open yet.
 pub(super) async fn forward_alone<W: Write>(
     client: &Client,
     undo: bool,
@@ -87,5 +88,5 @@ pub(super) async fn forward_alone<W: Write>(
         text.push_str("  to end it earlier: `sluice cluster forward-alone --undo`\n");
     }
     out.report(&Report { value: &answer, names: vec![host.clone()], text })?;
-    Ok(Exit::Ok)
+    Ok(if answer.incomplete { Exit::Timeout } else { Exit::Ok })
 }

@@ -360,7 +360,8 @@ impl Agent {
     /// Leaves aggregations that hosts share once a drained host has handed over what it flooded there, and comes
     /// back to them as soon as it may.
     fn hold(&mut self, state: &Replicated) {
-        let is_drained = self.is_drained(state);
+        let is_alone = self.leases.ask(|gateway| gateway.claims().is_alone());
+        let is_drained = self.is_drained(state) && !is_alone;
         let is_quiet = is_drained && forwarding::link_count(&self.shared, &self.leases) == 0;
         self.quiet = if is_quiet { self.quiet.saturating_add(1) } else { 0 };
         // Other hosts send here until all of them have heard that another one forwards.

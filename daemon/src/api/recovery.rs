@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::time::Duration;
 
-use failover::claims::{Claims, Setting};
+use failover::claims::{Cause, Claims, Setting};
 use failover::gateway::Event;
 use failover::{Timing, Vids};
 use proto::failure::Failure;
@@ -56,6 +56,15 @@ impl Recovery {
                 "it shares no VLAN with another gateway. Run this on the surviving gateway",
             ));
         }
+        let forwarders = self.keeper.peer_claims();
+        let mut conflicts = self.ask(Claims::conflicts).into_iter();
+        if let Some(conflict) = conflicts.find(|one| {
+            one.cause != Cause::Unverified
+                && !one.yielded.is_empty()
+                && forwarders.contains_key(&one.host)
+        }) {
+            return Err(refuse(&format!("{conflict}. See `sluice explain FORWARDER_CONFLICT`")));
+        }
         self.keeper.handle(Event::Set(Setting::Alone(true)));
         let decided = async {
             while self
@@ -72,8 +81,9 @@ impl Recovery {
         }
         let mut answer = self.answer();
         if !is_done {
+            answer.incomplete = true;
             answer.notes.push(
-                "some VLANs are not forwarded here yet: another gateway claims them, or this host is drained or \
+                "some VLANs are not forwarded here yet: another gateway claims them, or this host \
                  lacks its trunk or underlay. See `sluice status`"
                     .to_owned(),
             );
@@ -87,6 +97,7 @@ impl Recovery {
 
     pub(super) async fn undo(&self) -> v1::ForwardAloneResponse {
         let mut is_marked = self.is_marked.lock().await;
+        let (was_alone, before) = self.ask(|claims| (claims.is_alone(), claims.adopted()));
         self.keeper.handle(Event::Set(Setting::Alone(false)));
         let closed = async {
             while !self.ask(Claims::is_settled) {
@@ -98,6 +109,16 @@ impl Recovery {
         answer.notes.extend(
             (!is_done).then(|| "a worker has not followed yet: see `sluice status`".to_owned()),
         );
+        answer.notes.extend(
+            (!was_alone).then(|| "it did not forward alone: nothing has changed".to_owned()),
+        );
+        let open = super::forwarding::vlans(&self.shared, &self.keeper);
+        for (gateway, vids) in before.iter().filter(|_| was_alone) {
+            let stopped = vids.difference(&open.get(gateway).cloned().unwrap_or_default());
+            if !stopped.is_empty() {
+                answer.notes.push(format!("VLANs of {gateway} that it has stopped: {stopped}"));
+            }
+        }
         *is_marked = false;
         if let Err(error) = self.store(false).await {
             answer.notes.push(format!("{error}; delete that file before a restart"));
@@ -116,7 +137,7 @@ impl Recovery {
             v1::VlansOfGatewayBridge { gateway_bridge, vids }
         });
         let host = self.shared.host.name.to_string();
-        v1::ForwardAloneResponse { host, vlans: vlans.collect(), notes: Vec::new() }
+        v1::ForwardAloneResponse { host, vlans: vlans.collect(), ..Default::default() }
     }
 
     async fn store(&self, is_alone: bool) -> Result<(), String> {

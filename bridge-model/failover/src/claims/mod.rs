@@ -210,7 +210,7 @@ impl Claims {
             timing: self.timing(),
             site: &self.site,
             facts,
-            is_drained: self.is_drained,
+            is_drained: self.is_drained && !self.is_alone,
             is_leaving: self.leaving_since.is_some(),
             is_alone: self.is_alone,
             has_legacy_members: self.has_legacy_members,
@@ -235,7 +235,9 @@ impl Claims {
             })
         };
         if self.is_alone && (self.basis == Basis::Static || facts.has_lease) {
-            self.is_alone = !self.segments.values().any(is_back);
+            // A host that waits for its first site has no segment yet.
+            let has_no_sibling = !self.segments.is_empty() && !self.has_siblings();
+            self.is_alone = !(has_no_sibling || self.segments.values().any(is_back));
         }
         outgoing
     }
@@ -296,6 +298,15 @@ impl Claims {
 
     pub(crate) fn is_shared(&self, segment: &Name) -> bool {
         self.segments.get(segment).is_some_and(|segment| !segment.layout.shared.is_empty())
+    }
+
+    /// Whether this host stands in for its siblings, and none of them could take over.
+    pub(crate) fn is_last_gateway(&self) -> bool {
+        let has_successor = |(name, segment): (&Name, &Segment)| {
+            segment.layout.siblings.keys().any(|host| self.is_ready(host, name))
+        };
+        (self.is_alone || self.segments.values().any(|segment| !segment.adopted.is_empty()))
+            && !self.segments.iter().any(has_successor)
     }
 
     /// Whether `host` would take the VIDs of `segment` if this host resigned.

@@ -309,6 +309,20 @@ fn c5_forwarding_alone_is_reversible_and_ends_when_the_cluster_is_back() {
 }
 
 #[test]
+fn c5_forwarding_alone_overrides_a_drain_and_ends_with_the_last_sibling() {
+    let mut net = Net::pair("");
+    net.set(1, Setting::Drained(true));
+    net.run(1);
+    net.nodes.remove(&2);
+    net.set(1, Setting::Alone(true));
+    net.run(2);
+    assert_eq!(net.counts(), [ALL]);
+    net.change(1, |node| node.topology = site(&[1], 100, ""));
+    net.run(1);
+    assert_eq!((net.counts(), net.nodes[&1].claims.is_alone()), (vec![ALL], false));
+}
+
+#[test]
 fn c6_vlans_move_back_while_a_member_runs_an_older_release() {
     let mut net = Net::pair("");
     let before = net.counts();

@@ -236,7 +236,8 @@ impl Gateway {
         mut lost: impl Iterator<Item = &'a Name>,
         carrier: Link,
     ) -> bool {
-        if !self.is_attached || self.has_arbiters() && self.overview.lease.is_none() {
+        let lacks_lease = self.has_arbiters() && self.overview.lease.is_none();
+        if !self.is_attached || lacks_lease && !self.claims.is_last_gateway() {
             // It knows nothing of the others, or does not hear the arbiters either.
             return true;
         }
