@@ -9,6 +9,7 @@ use bridge_model::replicated::{ClusterId, MemberRole, Members, NodeId, Replicate
 use bridge_model::topology::{GatewayBridge, VlanSet};
 use bridge_model::types::{Name, Revision, VlanId};
 
+use crate::Vids;
 use crate::lease::PeerView;
 use crate::paths::PathView;
 
@@ -55,6 +56,10 @@ pub struct Missing {
     pub stranded: BTreeSet<(NodeId, u16)>,
     /// The heartbeat paths to the members that are there.
     pub paths: PathView,
+    /// By host, the gateway bridges on which it would take no VLAN over.
+    pub resigned: BTreeMap<Name, BTreeSet<Name>>,
+    /// The VLANs that each host is known to forward, whoever is entitled to them.
+    pub forwarding: BTreeMap<Name, Vids>,
 }
 
 impl Finder {
@@ -91,6 +96,8 @@ pub fn of(state: &Replicated, view: &View, missing: &Missing) -> Found {
     let weak = state.topology.gateway_bridges.values().filter_map(|gateway| {
         let stopped = waiting.iter().filter(|waiting| waiting.gateway == gateway.name);
         let stopped: VlanSet = stopped.flat_map(|waiting| waiting.vids.iter()).collect();
+        let forwarded = missing.forwarding.values().filter_map(|vids| vids.get(&gateway.name));
+        let stopped = forwarded.fold(stopped, |rest, vids| rest.difference(vids));
         let points = points((state, view), gateway, missing, &stopped);
         let words: Vec<String> = points.iter().map(in_words).collect();
         (!words.is_empty()).then(|| (gateway.name.clone(), words.join("; ")))
@@ -134,10 +141,14 @@ fn points(
         u16::try_from(place).ok()
     };
     let place = state.assignments.as_deref().and_then(place);
+    let has_arbiters = state.assignments.as_deref().is_some_and(|all| all.current().has_arbiters());
     let is_there = |host: &Name| {
         let seen = state.members.by_name(host).and_then(|member| view.get(&member.id));
         let lost = seen.zip(place).is_some_and(|(seen, place)| seen.unusable.contains(&place));
-        !missing.silent.contains(host) && !lost
+        // With arbiters, heartbeats tell the same sooner.
+        let has_resigned = !has_arbiters
+            && missing.resigned.get(host).is_some_and(|all| all.contains(&gateway.name));
+        !missing.silent.contains(host) && !lost && !has_resigned
     };
     let network = networks::shared(state, view, &missing.paths).map(str::to_owned);
     let few = too_few_arbiters(state, view).into_iter().chain(network);
@@ -263,6 +274,22 @@ vlanLinks:
             lags: Vec::new(),
         };
         alive.iter().map(|id| (NodeId(*id), seen.clone())).collect()
+    }
+
+    #[test]
+    fn without_arbiters_the_adopter_of_a_resigned_or_dead_gateway_is_named_for_all_vlans() {
+        let state = Replicated { assignments: None, ..state() };
+        let [gateway, first, second] =
+            ["gw", "gw-1", "gw-2"].map(|name| name.parse::<Name>().unwrap());
+        let forwarding = [(first, [(gateway.clone(), VlanSet::all())].into())].into();
+        let base = Missing { forwarding, ..Missing::default() };
+        let resigned =
+            Missing { resigned: [(second.clone(), [gateway].into())].into(), ..base.clone() };
+        let dead = Missing { silent: vec![second.clone()], gone: vec![second], ..base };
+        for missing in [resigned, dead] {
+            let found = of(&state, &view(&[1]), &missing);
+            assert_eq!(found.weak[0].1, "VLANs 10,20 stop if host gw-1 or its trunk t1 fails");
+        }
     }
 
     fn words(state: &Replicated, alive: &[u64]) -> String {

@@ -49,6 +49,8 @@ pub struct Report {
     pub sightings: Sightings,
     /// What it has `refused` concerns none of its trunks and linked VLANs.
     pub runs_all_vlans: bool,
+    /// The gateway bridges on which it would take no VLAN over.
+    pub resigned: BTreeSet<Name>,
 }
 
 impl Report {
@@ -97,6 +99,7 @@ impl From<Report> for cluster::Report {
             takeovers: report.takeovers,
             findings: report.findings.map(|worst| cluster::Findings { worst }),
             sightings: report.sightings.into_iter().map(sighting_to_wire).collect(),
+            resigned: report.resigned.iter().map(Name::to_string).collect(),
             runs_all_vlans: report.runs_all_vlans,
             has_lost_tunnels: report.has_lost_tunnels,
         }
@@ -158,6 +161,7 @@ impl From<cluster::Report> for Report {
             takeovers: report.takeovers,
             findings: report.findings.map(|findings| findings.worst),
             sightings: report.sightings.iter().filter_map(sighting_from_wire).collect(),
+            resigned: report.resigned.iter().filter_map(|name| name.parse().ok()).collect(),
             runs_all_vlans: report.runs_all_vlans,
             has_lost_tunnels: report.has_lost_tunnels,
         }
@@ -202,6 +206,7 @@ mod tests {
             ]
             .into(),
             runs_all_vlans: true,
+            resigned: ["gw".parse().unwrap()].into(),
         };
 
         assert_eq!(Report::from(cluster::Report::from(report.clone())), report);

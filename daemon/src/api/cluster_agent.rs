@@ -316,6 +316,7 @@ impl Agent {
             programmed: *programmed.borrow(),
             refused,
             runs_all_vlans,
+            resigned: self.leases.ask(|gateway| gateway.claims().resigned()),
             applied,
             forwarded: Some(forwarded),
             takeovers,
@@ -377,6 +378,14 @@ impl Agent {
         let fault = self.cluster.storage_fault();
         let is_diverged = fault.is_some_and(|fault| fault.kind == FaultKind::Diverged);
         self.leases.handle(Event::Set(Setting::Drained(is_diverged || self.is_drained(state))));
+    }
+
+    /// By host, the gateway bridges on which it would take no VLAN over.
+    fn resigned(&self, reports: &BTreeMap<Name, Heard>) -> BTreeMap<Name, BTreeSet<Name>> {
+        let own = self.leases.ask(|gateway| gateway.claims().resigned());
+        let others = reports.iter().filter(|(_, heard)| !heard.report.resigned.is_empty());
+        let others = others.map(|(host, heard)| (host.clone(), heard.report.resigned.clone()));
+        others.chain([(self.shared.host.name.clone(), own)]).collect()
     }
 
     fn is_drained(&self, state: &Replicated) -> bool {
@@ -451,7 +460,10 @@ impl Agent {
         if state.assignments.as_ref().is_some_and(|known| known.generation() == committed) {
             stranded.extend(failed.trunks);
         }
-        let missing = Missing { silent: silent.clone(), gone, stranded, paths };
+        let (resigned, forwarding) =
+            (self.resigned(&reports), coverage.evidence.forwarding.clone());
+        let missing =
+            Missing { silent: silent.clone(), gone, stranded, paths, resigned, forwarding };
         let found = self.weakness.look(&state, &members, &missing);
         self.unleased =
             self.is_unleased(&state).then(|| self.unleased.unwrap_or(self.shared.now()));

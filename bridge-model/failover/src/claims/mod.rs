@@ -275,6 +275,12 @@ impl Claims {
         adopting.map(|(name, segment)| (name.clone(), segment.adopted.clone())).collect()
     }
 
+    /// The segments on which this host would take no VID over.
+    pub fn resigned(&self) -> BTreeSet<Name> {
+        let resigned = self.segments.values().filter(|segment| segment.has_resigned);
+        resigned.map(|segment| segment.name.clone()).collect()
+    }
+
     /// Whether the workers run the newest decisions.
     pub fn is_settled(&self) -> bool {
         self.segments.values().all(|segment| !segment.is_dirty && segment.is_settled())

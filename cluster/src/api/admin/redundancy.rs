@@ -46,7 +46,7 @@ pub(super) async fn drain(
     }
     let dark = dark_without(backend, &state, &member);
     let action = Action::Drain { member: member.id, forced: request.force };
-    let index = backend.propose(action, author.clone(), None).await?.index;
+    let index = backend.propose(action, author, None).await?.index;
     // The host's copy of the state, which the answer is made of, follows that of its node.
     let mut states = backend.follow();
     let is_shown = states.wait_for(|state| state.drained.contains_key(&member.id));
@@ -70,15 +70,6 @@ pub(super) async fn drain(
     };
     let deadline = Instant::now() + Timing::DRAIN_ANSWER;
     let is_quiet = tokio::time::timeout_at(deadline, quiet).await.is_ok();
-    let is_new = !state.drained.contains_key(&member.id);
-    if is_new && !is_quiet && !request.force && !is_guarded(&state) {
-        // Without an assignment, only the attempt shows whether another gateway is ready.
-        let kept = report(backend, name).and_then(|mut said| said.sightings.remove(name)?);
-        if let Some(kept) = kept.filter(|kept| !kept.is_empty()) {
-            backend.propose(Action::Undrain(member.id), author, None).await?;
-            return Err(refusal(&member, "no other host is ready to forward", &kept, NOT_READY));
-        }
-    }
     if !is_silent && !is_given_away(&state, member.id) {
         // With slow timers other hosts send to this one for a while longer, and whoever asked may switch it off.
         tokio::time::sleep_until(deadline.min(Instant::now() + timing(&state).slack)).await;
@@ -304,9 +295,6 @@ async fn check(
         return Err(refusal(host, "no host would forward", &dark, &format!("{remedy}{or}")));
     }
     check_successors(backend, state, (host, or))?;
-    if !is_guarded(state) {
-        return Ok(());
-    }
     let backed = async {
         while !unbacked(backend, host.id).is_empty() {
             tokio::time::sleep(LOOK).await;
@@ -368,12 +356,28 @@ fn designated(state: &Replicated, member: NodeId, of: Option<&Name>) -> Vlans {
 /// Those that nobody would take over from it at the moment.
 fn unbacked(backend: &dyn Backend, member: NodeId) -> Vlans {
     let state = backend.state();
+    if !is_guarded(&state) {
+        return without_adopter(backend, &state, member);
+    }
     let generation = state.assignments.as_deref().map(Assignments::generation).unwrap_or_default();
     let heard = backend.reports().into_values().filter(|heard| heard.age < SILENCE);
     let reports: Vec<Report> =
         heard.map(|heard| heard.report).chain([backend.own_report()]).collect();
     let failed = Failed::default().as_told(generation, reports.iter().map(|report| &report.failed));
     linked(&state, |place, line| failed.leaves_unbacked(member, place, line))
+}
+
+/// Without arbiters: the VLANs of a member for which every other gateway has resigned.
+fn without_adopter(backend: &dyn Backend, state: &Replicated, member: NodeId) -> Vlans {
+    let Some(Member { name, .. }) = state.members.get(member) else { return Vlans::new() };
+    let of_gateway = |gateway: &Name| {
+        let is_ready = |host: &Name| {
+            is_there(backend, host)
+                && report(backend, host).is_some_and(|said| !said.resigned.contains(gateway))
+        };
+        state.dark_without(name, |host| host == name || is_ready(host)).remove_entry(gateway)
+    };
+    state.topology.gateway_bridges.keys().filter_map(of_gateway).collect()
 }
 
 /// The linked VLANs that satisfy `test`, which gets the place of their segment in the assignment, and their line.
