@@ -130,8 +130,8 @@ conditions! {
         details: "Typical causes are a gateway that has lost its state folder, a cloned disk, and hosts that return after their cluster was founded anew. Both gateways report the condition.";
     NoLeader = "NO_LEADER", Error,
         meaning: "The cluster has no leader, because a majority of the voters cannot reach each other.",
-        effect: "Changes are refused until there is a leader. Forwarding continues unless LEASE_LOST is also reported.",
-        remedy: "See `sluice cluster status`. Start the missing members, or repair the network between them.",
+        effect: "Changes are refused until there is a leader. Forwarding continues unless LEASE_LOST, VLANS_WAITING or VLANS_DOWN is also reported.",
+        remedy: "See `sluice cluster status`. Start the missing members, or repair the network between them. If they stay down and VLANs have stopped, run `sluice cluster forward-alone` on the surviving gateway.",
         details: "The condition is raised after three seconds, which is longer than an election takes. A standalone host has a leader as long as it can use its store.";
     LeaseLost = "LEASE_LOST", Error,
         meaning: "Too few arbiters answer for this host, or for any gateway, to hold a lease.",
@@ -420,7 +420,7 @@ conditions! {
     NoFailover = "NO_FAILOVER", Info,
         meaning: "A gateway bridge has trunks on several hosts, but the cluster lacks the three arbiters that tell a dead gateway from one that is cut off.",
         effect: "If a gateway crashes, its VLANs stop until it is back. They do move when its trunk fails, or when it is drained or stopped.",
-        remedy: "Add a witness on a third machine: `sluice cluster token --join witness`.",
+        remedy: "Join the missing gateway, if there is one. Otherwise add a witness on a third machine: `sluice cluster token --join witness`.",
         details: "A witness forwards nothing and needs no DPDK. Without one, see `failoverWithoutWitness` in docs/ops/failover.md.";
     SingleFailure = "SINGLE_FAILURE", Info,
         meaning: "A VLAN has a single point of failure: the loss of one host, one trunk, one arbiter or one network of the heartbeats would stop it.",

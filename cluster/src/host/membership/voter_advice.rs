@@ -49,6 +49,12 @@ fn eligible(members: &Members) -> impl Iterator<Item = &Member> {
 
 fn spare(member: &Member, eligible: usize) -> String {
     let name = &member.name;
+    if eligible == 2 && member.role == MemberRole::Witness {
+        return format!(
+            "{name} follows and does not vote: with two voters, every change would need both. Join \
+             a second gateway: `sluice cluster token --join gateway`"
+        );
+    }
     if eligible == 2 {
         return format!(
             "{name} follows and does not vote: with two voters, every change would need both, \
