@@ -64,9 +64,9 @@ class Chaos:
     def linger(self, shortest, longest):
         time.sleep(self.draw.uniform(shortest, longest))
 
-    def keep_snapshot(self, name):
+    def keep_snapshot(self, name, lacks_witness=False):
         kept = self.snapshots[name]
-        kept.append(self.rack.snapshot(name))
+        kept.append(self.rack.snapshot(name, lacks_witness))
         if len(kept) > _KEPT_SNAPSHOTS:
             shutil.rmtree(kept.pop(1).folder)  # the oldest stays
 

@@ -5,9 +5,9 @@ import concurrent.futures
 import json
 import signal
 
-from ..netns import LabError
+from ..netns import LabError, wait_until
 from .pair import COMPUTE, GATEWAYS, WITNESS
-from .rack import HOLD_SECONDS, ROLES, VIDS, sibling
+from .rack import HOLD_SECONDS, PATIENCE, ROLES, VIDS, sibling
 
 Kind = collections.namedtuple("Kind", "inject weight")
 KINDS = {}
@@ -191,6 +191,13 @@ def old_disk(chaos):
     _boot(chaos, name, "boots from an earlier disk" if is_member else "boots from the disk of a removed member")
     if name in GATEWAYS:
         chaos.expect_traffic(HOLD_SECONDS + 0.5)
+    # The only voter elects itself. Unless it hears the real leader first, it has diverged and must say so.
+    if is_member and snapshot.lacks_witness:
+        def has_diverged():
+            return rack.messages(name, "LOG_DIVERGED")
+        if not wait_until(lambda: has_diverged() or rack.obstacle() is None, PATIENCE, 0.4):
+            raise LabError("it neither catches up nor reports LOG_DIVERGED")
+        is_member = not has_diverged()
     if not is_member:
         chaos.note("it is reinstalled")
         rack.reinstall(name, _other_gateway(name))
@@ -266,7 +273,7 @@ def crash_while_forming(chaos):
     rack.boot(WITNESS)
     chaos.expect_traffic(2 * HOLD_SECONDS)
     # Later faults can then boot from a disk that knows no arbiters.
-    chaos.keep_snapshot(through)
+    chaos.keep_snapshot(through, lacks_witness=True)
     chaos.note("a new one is joining")
     if not _crash_during(chaos, lambda: rack.join(WITNESS, through), 3):
         chaos.note("the join has failed and is repeated")

@@ -35,6 +35,7 @@ def sibling(name):
 class Snapshot:
     folder: str
     joins: int  # how often the member had joined; each join gives it a new identity
+    lacks_witness: bool
 
 
 class Rack(Pair):
@@ -124,7 +125,7 @@ class Rack(Pair):
         else:
             shutil.rmtree(self.gateways[name].path("state"))
 
-    def snapshot(self, name):
+    def snapshot(self, name, lacks_witness=False):
         """Copies the disk at one instant, as a hypervisor does."""
         self._snapshots += 1
         folder = self.lab.path(f"snapshot-{self._snapshots}")
@@ -133,7 +134,7 @@ class Rack(Pair):
             self.disks[name].save(folder)
         finally:
             self.process(name).send_signal(signal.SIGCONT)
-        return Snapshot(folder, self.joins[name])
+        return Snapshot(folder, self.joins[name], lacks_witness)
 
     # The cluster.
 

@@ -21,6 +21,8 @@ struct Inner {
     followed: BTreeMap<NodeId, Instant>,
     /// The last sign of a leader: one that leads, or a candidate that was voted for.
     leader: Option<Instant>,
+    /// A member of another leader's majority has refused this one's log.
+    has_rival: bool,
 }
 
 impl Contact {
@@ -39,6 +41,16 @@ impl Contact {
         let mut inner = self.inner.lock();
         let last = inner.followed.entry(by).or_insert(sent);
         *last = (*last).max(sent);
+    }
+
+    /// A member has refused this one's log, and follows another leader.
+    pub(crate) fn note_rival(&self) {
+        self.inner.lock().has_rival = true;
+    }
+
+    /// See [`Self::note_rival`].
+    pub(crate) fn has_rival(&self) -> bool {
+        self.inner.lock().has_rival
     }
 
     /// When a leader was heard of.

@@ -103,6 +103,9 @@ impl Links {
         self.contact.heard(callee.node);
         match response.message {
             Some(peer_response::Message::Error(error)) => {
+                if error.reason() == cluster::peer_error::Reason::Stopped && error.leader != 0 {
+                    self.contact.note_rival();
+                }
                 Err(LinkError::Peer { callee: callee.clone(), error })
             }
             Some(message) => Ok(message),

@@ -1,7 +1,8 @@
 //! Refuses leaders whose log contradicts this member's, and decides when this member is the odd one out.
 //!
 //! Both sides of a split history refuse each other. The side with a majority elects a leader of its own, so only
-//! the other side stays without one, and reports that it has diverged.
+//! the other side stays without one, and reports that it has diverged. The exception is a disk from a time when its
+//! member was the only voter: that member elects itself, and learns of the real leader from those who refuse it.
 
 use std::collections::BTreeMap;
 
@@ -61,8 +62,20 @@ impl Shared {
         self.refusals.lock().unresolved.is_some()
     }
 
+    pub(super) fn voter_count(&self) -> usize {
+        self.metrics().membership_config.membership().voter_ids().count()
+    }
+
     /// The cause and the remedy, once the members with this log have had time to elect a leader and have not.
     pub(super) fn divergence(&self) -> Option<String> {
+        if self.contact.has_rival() && self.voter_count() == 1 {
+            return Some(
+                "this member runs from an older disk on which it was the only voter, and the cluster has gone on \
+                 without it. Remove it on another member, and join it again with an empty state folder: see \
+                 \"A reverted disk\" in docs/ops/disks.md"
+                    .to_owned(),
+            );
+        }
         let Refusal { leader, index, at } = self.refusals.lock().unresolved?;
         if at.elapsed() < self.doubt() * 2 {
             return None;

@@ -138,7 +138,7 @@ impl PeerHandler {
         let log = LeaderLog::of_append(&request);
         let request = validate::append(request, from, self.term(), applied);
         let request = request.map_err(malformed(from))?;
-        self.shared.check_history(&log).map_err(|why| stopped(&why))?;
+        self.shared.check_history(&log).map_err(|why| self.refusal(from, &why))?;
         let answer = self.shared.raft.append_entries(request).await;
         let mut response = cluster::AppendResponse::default();
         match answer.map_err(|why| stopped(&why))? {
@@ -164,6 +164,13 @@ impl PeerHandler {
             self.shared.contact.led();
         }
         Ok(Said::Append(response))
+    }
+
+    /// Refuses a leader with another history, and names the one that a majority of several voters follows.
+    fn refusal(&self, from: u64, why: &str) -> PeerError {
+        let has_majority = self.is_content() && self.shared.voter_count() > 1;
+        let leader = self.shared.metrics().current_leader.filter(|id| has_majority && *id != from);
+        PeerError { leader: leader.unwrap_or_default(), ..stopped(&why) }
     }
 
     /// This member hears a leader, or leads and is heard.
