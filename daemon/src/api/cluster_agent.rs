@@ -8,7 +8,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 use std::time::Duration;
 
-use bridge_model::assignment::Line;
+use bridge_model::assignment::{Assignments, Line};
 use bridge_model::compile::LagTable;
 use bridge_model::preflight::capacity;
 use bridge_model::replicated::{
@@ -77,9 +77,14 @@ pub struct Agent {
     pub is_held: bool,
 }
 
-/// Gateway bridges with trunks on several hosts, if nobody guards leases.
+/// Gateway bridges with trunks on several hosts, while no host could take over from one that crashes.
 fn unguarded(state: &Replicated) -> Vec<Name> {
-    if state.assignments.as_deref().is_some_and(|rights| rights.current().has_arbiters()) {
+    let arbitrated = state.assignments.as_deref().filter(|all| all.current().has_arbiters());
+    // The first assignment with arbiters has no backups, and the second waits for every gateway.
+    let has_leases = |all: &Assignments| {
+        all.gates().iter().all(|gate| gate.line.is_alone() || all.needs_lease(gate.line))
+    };
+    if arbitrated.is_some_and(has_leases) {
         return Vec::new();
     }
     let mut hosts: BTreeMap<&Name, BTreeSet<&Name>> = BTreeMap::new();
@@ -87,13 +92,16 @@ fn unguarded(state: &Replicated) -> Vec<Name> {
         let links = state.topology.links_of_trunk(trunk).iter().map(|link| &link.host);
         hosts.entry(&trunk.gateway_bridge).or_default().extend(links);
     }
-    let is_leased = |gateway: &Name| {
+    let is_exposed = |gateway: &Name| {
         let gateway = state.topology.gateway_bridges.get(gateway);
         gateway.is_some_and(|gateway| {
-            gateway.mode == RedundancyMode::Lease && !gateway.failover_without_witness
+            // Without arbiters, the compiler reports mode `stp-transparent`.
+            arbitrated.is_some()
+                || gateway.mode != RedundancyMode::StpTransparent
+                    && !gateway.failover_without_witness
         })
     };
-    let several = hosts.into_iter().filter(|(name, hosts)| hosts.len() > 1 && is_leased(name));
+    let several = hosts.into_iter().filter(|(name, hosts)| hosts.len() > 1 && is_exposed(name));
     several.map(|(name, _)| name.clone()).collect()
 }
 

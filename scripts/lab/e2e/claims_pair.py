@@ -18,6 +18,11 @@ def run(report):
 def _handovers(rack):
     plug = rack.unplug(VOTER)
     rack.check(f"C4: the trunk of {VOTER} is cut, and {OTHER} takes its VLANs", rack.forwards_all(OTHER))
+    rack.check(f"SINGLE_FAILURE names {OTHER}",
+               wait_until(lambda: f"host {OTHER}" in str(rack.messages(OTHER, "SINGLE_FAILURE")), PATIENCE, 0.3))
+    refused = rack.ask(VOTER, "drain", OTHER)
+    rack.check(f"meanwhile {OTHER} cannot be drained",
+               "no other host is ready" in refused.stderr and not rack.messages(VOTER, "DRAINED"))
     plug()
     rack.check("C6: they stay there when the trunk returns", rack.forwards_all(OTHER, HOLD_SECONDS))
 

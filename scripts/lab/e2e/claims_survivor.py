@@ -7,7 +7,7 @@ from ..capture import Port
 from ..netns import wait_until
 from ..timers import Stalls, check_lossless
 from ..wire import mac_bytes
-from .pair import GATEWAYS, WITNESS
+from .pair import COMPUTE, GATEWAYS, WITNESS
 from .rack import HOLD_SECONDS, PATIENCE, Rack
 
 SURVIVOR, LOST = GATEWAYS
@@ -53,6 +53,14 @@ def _forward_alone(rack):
     rack.kill(SURVIVOR)
     rack.boot(SURVIVOR)
     rack.check("the command survives a restart", rack.forwards_all(SURVIVOR, 1))
+    rack.kill(COMPUTE)
+    is_last = wait_until(lambda: any(COMPUTE in name for _, name in rack.gateways[SURVIVOR].reasons()), PATIENCE, 0.3)
+    time.sleep(HOLD_SECONDS)
+    rack.change(SURVIVOR, "cluster", "forward-alone", "--undo")
+    rack.check("and works when every BFD peer is dead",
+               is_last and rack.ask(SURVIVOR, "cluster", "forward-alone").returncode == 0)
+    rack.boot(COMPUTE)
+    rack.check("a compute host that boots finds the survivor", rack.flows())
 
 
 def _with_field(frame, offset, value):
