@@ -1,4 +1,4 @@
-//! The claims thread: carries the [claims](failover::claims) of the gateway over trunks, underlay and management.
+//! The claims thread: carries the [claims] of the gateway over trunks, underlay and management.
 //!
 //! It waits for neither a compile nor a disk, because siblings may take its silence for a failure.
 

@@ -48,9 +48,12 @@ impl Contact {
         self.inner.lock().has_rival = true;
     }
 
-    /// See [`Self::note_rival`].
-    pub(crate) fn has_rival(&self) -> bool {
-        self.inner.lock().has_rival
+    /// Whether that has happened to the only voter. One of several forgets it, because its own majority decides,
+    /// and it may be the only voter once the diverged member is removed.
+    pub(crate) fn check_rival(&self, voter_count: usize) -> bool {
+        let mut inner = self.inner.lock();
+        inner.has_rival &= voter_count == 1;
+        inner.has_rival
     }
 
     /// When a leader was heard of.

@@ -68,7 +68,7 @@ impl Shared {
 
     /// The cause and the remedy, once the members with this log have had time to elect a leader and have not.
     pub(super) fn divergence(&self) -> Option<String> {
-        if self.contact.has_rival() && self.voter_count() == 1 {
+        if self.contact.check_rival(self.voter_count()) {
             return Some(
                 "this member runs from an older disk on which it was the only voter, and the cluster has gone on \
                  without it. Remove it on another member, and join it again with an empty state folder: see \
