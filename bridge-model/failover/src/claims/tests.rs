@@ -314,6 +314,7 @@ fn c5_forwarding_alone_overrides_a_drain_and_ends_with_the_last_sibling() {
     net.set(1, Setting::Drained(true));
     net.run(1);
     net.nodes.remove(&2);
+    net.run(2);
     net.set(1, Setting::Alone(true));
     net.run(2);
     assert_eq!(net.counts(), [ALL]);
