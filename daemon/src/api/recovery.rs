@@ -30,7 +30,7 @@ pub struct Recovery {
     keeper: Arc<Keeper>,
     /// Exists while this host forwards alone.
     marker: PathBuf,
-    /// What was last written there. The lock also keeps two requests apart.
+    /// The last written state of the marker. The lock also keeps two requests apart.
     is_marked: Mutex<bool>,
 }
 

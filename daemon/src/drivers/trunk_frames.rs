@@ -14,7 +14,7 @@ use crate::state::SiteView;
 /// A received frame without its envelope.
 #[derive(Debug)]
 pub struct Opened<'a> {
-    /// What was inside.
+    /// The payload of the envelope.
     pub body: &'a [u8],
     /// The trunk and the VLAN, unless it came by another kind of port.
     pub arrival: Option<(&'a Name, VlanId)>,

@@ -143,7 +143,7 @@ impl Wanted {
     }
 }
 
-/// What a new generation would mean for a VID. The greatest over all VIDs decides.
+/// The effect of a new generation on a VID. The greatest over all VIDs decides.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 enum Stake {
     Nothing,

@@ -1,4 +1,4 @@
-//! Which VIDs this host withholds, requests and adopts (rules C3 to C7).
+//! Chooses the VIDs that this host withholds, requests and adopts (rules C3 to C7).
 
 use std::cmp::Reverse;
 use std::collections::BTreeMap;
@@ -245,7 +245,7 @@ impl Segment {
         vids
     }
 
-    /// Those of `wanted` that every live gateway of the site keeps closed for this host.
+    /// The `wanted` VIDs that every live gateway of the site keeps closed for this host.
     fn confirmed(&self, context: &Context<'_>, wanted: &VlanSet) -> VlanSet {
         let mut confirmed = wanted.clone();
         for peer in self.rivals(context).filter(|peer| peer.is_verified() && peer.is_same_site) {

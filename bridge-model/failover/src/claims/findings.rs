@@ -1,4 +1,4 @@
-//! What operators are told of the claims.
+//! Conflicts between forwarders, as status reports them.
 
 use std::fmt;
 use std::net::IpAddr;
@@ -16,7 +16,7 @@ use super::{Basis, Context};
 pub struct Conflict {
     /// The gateway bridge.
     pub gateway: Name,
-    /// What the other gateway calls itself.
+    /// The host name in the other gateway's claim.
     pub host: Name,
     /// Its VTEP.
     pub vtep: Option<IpAddr>,
@@ -24,7 +24,7 @@ pub struct Conflict {
     pub cause: Cause,
     /// The contested VIDs that this host forwards.
     pub kept: VlanSet,
-    /// Those that it keeps closed.
+    /// The contested VIDs that this host keeps closed.
     pub yielded: VlanSet,
 }
 

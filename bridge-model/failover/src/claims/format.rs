@@ -41,7 +41,7 @@ impl Run {
     }
 }
 
-/// What entitles a host to VIDs, in ascending rank.
+/// The source of a host's entitlement to VIDs, in ascending rank.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Basis {
     /// The static election.
@@ -80,7 +80,7 @@ pub struct Overlay {
     pub vteps: [u32; 4],
 }
 
-/// What a gateway announces about one segment. The three sets of VIDs are disjoint.
+/// A gateway's announcement for one segment. The three sets of VIDs are disjoint.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Claim {
     /// The sender.
@@ -95,7 +95,7 @@ pub struct Claim {
     pub hold_time: Duration,
     /// A digest of the gateway bridge's name.
     pub segment: u32,
-    /// What entitles it.
+    /// The source of the sender's entitlement.
     pub basis: Basis,
     /// Its state.
     pub flags: Flags,

@@ -58,7 +58,7 @@ pub struct Outgoing {
     pub to: Vec<Destination>,
 }
 
-/// What the operator and the cluster tell the machine.
+/// An input from the operator or the cluster.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Setting {
     /// Whether this host is drained.
@@ -71,7 +71,7 @@ pub enum Setting {
     Leaving,
 }
 
-/// What the rest of the gateway knows at a turn.
+/// The gateway's leases, links and heartbeats at a turn.
 #[derive(Debug, Default)]
 pub(crate) struct Facts {
     /// The VIDs that the assignment gives this host now; `None`: the static election decides.
@@ -83,7 +83,7 @@ pub(crate) struct Facts {
     pub(crate) heartbeating: BTreeSet<Name>,
 }
 
-/// What all segments share during a turn.
+/// The inputs of a turn that are common to all segments.
 #[derive(Clone, Copy)]
 #[expect(clippy::struct_excessive_bools, reason = "independent facts")]
 struct Context<'a> {

@@ -43,7 +43,7 @@ pub(super) struct Segment {
     in_tables: Vec<Verdict>,
     /// The verdict of the newest published tables.
     published: Verdict,
-    /// What the static election gave this host in older tables that may still run.
+    /// The VIDs that the static election gave this host in older tables that may still run.
     elected_before: VlanSet,
     pub(super) entitled: VlanSet,
     pub(super) adopted: VlanSet,

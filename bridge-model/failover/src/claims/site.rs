@@ -1,4 +1,4 @@
-//! What the claims need to know of the site.
+//! The trunks, VTEPs and VNIs of the site, as the claims use them.
 
 use std::collections::BTreeMap;
 use std::net::IpAddr;
@@ -43,7 +43,7 @@ pub(super) struct Trunk {
 #[derive(Debug, Default)]
 pub(super) struct Share {
     pub(super) carried: VlanSet,
-    /// What it wins in the static election; nothing while leases decide.
+    /// The VIDs that it wins in the static election; none while leases decide.
     pub(super) elected: VlanSet,
     pub(super) is_passed_over: bool,
 }

@@ -67,7 +67,7 @@ impl Coverage {
         hosts.map(|(host, _)| host).collect()
     }
 
-    /// Those of `vids` that no host is known to forward.
+    /// The VLANs in `vids` that no host is known to forward.
     pub fn without_forwarded(&self, gateway: &Name, vids: &VlanSet) -> VlanSet {
         let forwarded =
             self.evidence.forwarding.values().filter_map(|of_host| of_host.get(gateway));
@@ -90,7 +90,7 @@ fn carried(site: &Topology, test: impl Fn(&Name) -> bool) -> Vids {
     carried
 }
 
-/// Those of `all` that are linked to a bridge which is administratively up.
+/// The VLANs in `all` that are linked to a bridge which is administratively up.
 fn in_service(site: &Topology, all: &Vids) -> Vids {
     let is_up = |bridge: &Name| site.bridges.get(bridge).is_some_and(|bridge| bridge.admin.is_up());
     let mut found = Vids::new();

@@ -72,7 +72,7 @@ pub(super) struct Uplink {
     replaceable_since: Option<Duration>,
     /// The segments on which this host has a trunk.
     segments: BTreeSet<Name>,
-    /// Those of them that it cannot use.
+    /// The segments that this host cannot use.
     pub(super) unusable: BTreeSet<Name>,
     /// Since when this host has been isolated and no other gateway could use its segment.
     nobody_left_since: Option<Duration>,
