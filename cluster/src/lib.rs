@@ -22,6 +22,7 @@ pub mod leases;
 pub mod logging;
 pub mod metrics;
 mod transport;
+pub mod witness;
 
 // The daemon reaches these through this crate alone.
 pub use cluster_mac_sync as macs;

@@ -49,6 +49,8 @@ pub fn start() -> Log {
     std::panic::set_hook(Box::new(move |panic| {
         queued.drain();
         report(panic);
+        // Also in builds that unwind: a process that has lost a thread is worse than a restart.
+        std::process::abort();
     }));
     Log(queue)
 }

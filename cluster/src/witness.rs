@@ -1,0 +1,245 @@
+//! sluice-witness: votes, and forwards nothing. For the third machine that lets two gateways lose one.
+//!
+//! It is a member of the cluster with the API on a local socket, and nothing else: no DPDK, no site
+//! file, no workers. `sluice --endpoints unix:PATH cluster join TOKEN` brings it into a cluster.
+
+use std::collections::BTreeSet;
+use std::io::{self, Write as _};
+use std::net::SocketAddr;
+use std::ops::ControlFlow;
+use std::os::unix::fs::PermissionsExt as _;
+use std::os::unix::net::{UnixListener, UnixStream};
+use std::path::{Path, PathBuf};
+use std::process::ExitCode;
+use std::sync::Arc;
+use std::time::{Duration, SystemTime, UNIX_EPOCH};
+
+use bridge_model::replicated::{MAX_ADDRESSES, MemberRole, WallTime};
+use bridge_model::topology::{Topology, VlanSet};
+use bridge_model::types::{Name, Revision};
+use clap::Parser;
+use cluster_raft::node::Timing;
+use proto::failure::Failure;
+use proto::v1::{self, ErrorReason};
+use tokio::signal::unix::{SignalKind, signal};
+use tonic::service::Routes;
+
+use crate::api::{Api, Listener, LocalHost, VlanFault};
+use crate::host::{Cluster, Options};
+use crate::metrics::{self, MemberMetrics, Scrape};
+
+/// How long requests may take to end.
+const GRACE: Duration = Duration::from_secs(3);
+
+/// Who may use the socket: its owner and group.
+const SOCKET_MODE: u32 = 0o660;
+
+/// A member of a Sluice cluster that votes and forwards nothing.
+#[derive(Debug, Parser)]
+#[command(name = "sluice-witness", version)]
+struct Arguments {
+    /// Name of this member, unique in the cluster.
+    #[arg(long)]
+    name: Name,
+    /// Directory for the store, keys and the audit log.
+    #[arg(long, value_name = "DIR", default_value = "/var/lib/sluice-witness")]
+    state: PathBuf,
+    /// Address to listen on for other members. Repeat it for each management network.
+    #[arg(long, value_name = "ADDRESS:PORT", required = true)]
+    listen: Vec<SocketAddr>,
+    /// Address at which other members reach this host, if it differs from --listen. May be repeated.
+    #[arg(long, value_name = "HOST:PORT")]
+    advertise: Vec<String>,
+    /// Local socket of the API.
+    #[arg(long, value_name = "PATH", default_value = "/run/sluice-witness/sluice.sock")]
+    socket: PathBuf,
+    /// Address to serve /metrics on for Prometheus, without TLS or authentication [default: none].
+    #[arg(long, value_name = "ADDRESS:PORT")]
+    metrics_listen: Option<SocketAddr>,
+}
+
+/// Runs the program. It is in the library so that its futures are compiled once, for the daemon too.
+pub fn main() -> ExitCode {
+    let arguments: Arguments = match crate::command_line::parse() {
+        ControlFlow::Continue(arguments) => arguments,
+        ControlFlow::Break(exit) => return exit,
+    };
+    match run(arguments) {
+        Ok(()) => ExitCode::SUCCESS,
+        Err(why) => {
+            // Nobody reads it any more: the exit code still says it.
+            let _ = writeln!(io::stderr(), "sluice-witness: {why}");
+            ExitCode::FAILURE
+        }
+    }
+}
+
+fn run(arguments: Arguments) -> Result<(), String> {
+    let _log = crate::logging::start();
+    check_addresses("--listen", &arguments.listen)?;
+    check_addresses("--advertise", &arguments.advertise)?;
+    if arguments.advertise.is_empty()
+        && let Some(wildcard) =
+            arguments.listen.iter().find(|address| address.ip().is_unspecified())
+    {
+        return Err(format!(
+            "--listen {wildcard}: members cannot reach that address: give a reachable one with --advertise HOST:PORT"
+        ));
+    }
+    if let Some(address) = arguments.metrics_listen
+        && (address.port() == 0 || arguments.listen.contains(&address))
+    {
+        return Err(format!(
+            "--metrics-listen {address}: give the metrics a port of their own, such as 7480"
+        ));
+    }
+    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build();
+    let runtime = runtime.map_err(|error| format!("cannot start: {error}"))?;
+    runtime.block_on(serve(arguments))
+}
+
+fn check_addresses<T: Ord + std::fmt::Display>(flag: &str, addresses: &[T]) -> Result<(), String> {
+    let (count, mut seen) = (addresses.len(), BTreeSet::new());
+    if count > MAX_ADDRESSES {
+        return Err(format!(
+            "{flag} is given {count} times: give at most {MAX_ADDRESSES} addresses"
+        ));
+    }
+    let repeated = addresses.iter().find(|address| !seen.insert(*address));
+    repeated.map_or(Ok(()), |address| Err(format!("{flag} {address} is given twice: remove one")))
+}
+
+async fn serve(arguments: Arguments) -> Result<(), String> {
+    let stopped = stop_signals().map_err(|error| format!("cannot wait for signals: {error}"))?;
+    let socket = arguments.socket.clone();
+    let listener = local_socket(&socket)
+        .map_err(|error| format!("cannot listen at {}: {error}", socket.display()))?;
+    let options = Options {
+        name: arguments.name,
+        role: MemberRole::Witness,
+        version: env!("CARGO_PKG_VERSION").to_owned(),
+        directory: arguments.state,
+        listen: arguments.listen,
+        advertise: arguments.advertise,
+        first_site: Arc::new(Topology::default()),
+        wall: Arc::new(wall),
+        seed: rand::random(),
+        timing: Timing::default(),
+    };
+    let cluster = Cluster::start(options).await.map_err(|error| error.to_string())?;
+    if let Some(address) = arguments.metrics_listen {
+        let source = WitnessMetrics(MemberMetrics::new(cluster.clone()));
+        tokio::spawn(metrics::serve(address, Arc::new(source)));
+    }
+    let audit = cluster.audit();
+    let host = Arc::new(Witness { cluster: cluster.clone() });
+    let api = Api::new(Arc::new(cluster.clone()), host, audit.clone(), |_| Routes::default(), &[])
+        .await
+        .map_err(|error| format!("cannot serve the API: {error}"))?;
+    let server = api
+        .serve(Listener::Local(listener))
+        .map_err(|error| format!("cannot serve at {}: {error}", socket.display()))?;
+    tracing::info!(socket = %socket.display(), "serving");
+    if let Err(error) = sd_notify::notify(&[sd_notify::NotifyState::Ready]) {
+        tracing::warn!(%error, "cannot notify systemd");
+    }
+    stopped.await;
+    tracing::info!("stopping");
+    server.stop(GRACE).await;
+    cluster.stop().await;
+    if let Some(audit) = audit {
+        audit.flush(GRACE);
+    }
+    // It may be gone; and the next start removes it.
+    let _ = std::fs::remove_file(&socket);
+    Ok(())
+}
+
+fn stop_signals() -> io::Result<impl Future<Output = ()>> {
+    let mut terminate = signal(SignalKind::terminate())?;
+    let mut interrupt = signal(SignalKind::interrupt())?;
+    Ok(async move {
+        tokio::select! {
+            _ = terminate.recv() => {}
+            _ = interrupt.recv() => {}
+        }
+    })
+}
+
+/// The socket at `path`. One that nobody answers at is left from a crash.
+fn local_socket(path: &Path) -> io::Result<UnixListener> {
+    if let Some(parent) = path.parent().filter(|parent| !parent.as_os_str().is_empty()) {
+        std::fs::create_dir_all(parent)?;
+    }
+    if UnixStream::connect(path).is_ok() {
+        return Err(io::Error::new(io::ErrorKind::AddrInUse, "another process is listening there"));
+    }
+    match std::fs::remove_file(path) {
+        Err(error) if error.kind() != io::ErrorKind::NotFound => return Err(error),
+        _ => {}
+    }
+    let listener = UnixListener::bind(path)?;
+    std::fs::set_permissions(path, std::fs::Permissions::from_mode(SOCKET_MODE))?;
+    Ok(listener)
+}
+
+#[expect(clippy::disallowed_methods, reason = "this is where the program reads the clock")]
+fn wall() -> WallTime {
+    let since = SystemTime::now().duration_since(UNIX_EPOCH).unwrap_or_default();
+    WallTime(u64::try_from(since.as_millis()).unwrap_or(u64::MAX))
+}
+
+/// A witness has only the metrics of every member.
+struct WitnessMetrics(MemberMetrics);
+
+impl metrics::Source for WitnessMetrics {
+    fn scrape(&self, _vlans: &VlanSet) -> Scrape {
+        self.0.scrape()
+    }
+
+    fn note_unserved(&self, why: Option<String>) {
+        if let Some(why) = why {
+            tracing::warn!("--metrics-listen: {why}; the witness keeps trying");
+        }
+    }
+}
+
+/// A host without workers: it runs any site, because it does nothing with it.
+#[derive(Debug)]
+struct Witness {
+    cluster: Cluster,
+}
+
+#[tonic::async_trait]
+impl LocalHost for Witness {
+    async fn check(&self, _site: Arc<Topology>, _overwrites: bool) -> Result<Vec<String>, Failure> {
+        Ok(Vec::new())
+    }
+
+    fn offer_text(&self, _site: &Topology, _text: String) {}
+
+    async fn programmed(&self, revision: Revision, limit: Duration) -> bool {
+        let mut states = self.cluster.follow();
+        let reached = states.wait_for(|state| state.revision >= revision);
+        matches!(tokio::time::timeout(limit, reached).await, Ok(Ok(_)))
+    }
+
+    async fn site_file(&self, _current: Arc<Topology>) -> Result<(Topology, String), Failure> {
+        Err(Failure::new(
+            ErrorReason::SiteFileMissing,
+            "a witness has no site file: ask a gateway to reload its own",
+        ))
+    }
+
+    fn applied(&self) -> Revision {
+        self.cluster.state().revision
+    }
+
+    fn conditions(&self) -> Vec<v1::Condition> {
+        VlanFault::all(&self.cluster.coverage()).into_iter().map(Into::into).collect()
+    }
+
+    fn effective_mtu(&self, _bridge: &Name) -> Option<u32> {
+        None
+    }
+}
