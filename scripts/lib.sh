@@ -103,12 +103,15 @@ need_nextest() {
 export SLUICED=${SLUICED:-$SLUICE_TARGET/demo/sluiced} SLUICE=${SLUICE:-$SLUICE_TARGET/demo/sluice}
 export SLUICE_WITNESS=${SLUICE_WITNESS:-$SLUICE_TARGET/demo/sluice-witness}
 
-# Builds the daemon, the CLI, the witness, and what measures them, optimised. In one go: other packages together would
-# want other features of the crates that they share, and have them compiled anew.
-build_binaries() {
-    cargo build --locked --profile demo --manifest-path "$SLUICE_ROOT/Cargo.toml" \
-        -p daemon -p cli -p cluster -p loadgen -p perf --bins 2>&1 | progress >&2
+# Builds the targets that the options select. With --workspace and --examples, cargo chooses the same features of each
+# dependency as for the tests, so that none is compiled twice.
+build_targets() {
+    cargo build --locked --profile demo --manifest-path "$SLUICE_ROOT/Cargo.toml" --workspace --examples "$@" 2>&1 | progress >&2
 }
+
+build_binaries() { build_targets --bin sluiced --bin sluice --bin sluice-witness "$@"; }
+
+build_benchmarks() { build_binaries --bin sluice-perf --bin sluice-loadgen; }
 
 # Passes on what a build has to say, and of the hundreds of crates that it compiles only their number now and then.
 progress() {

@@ -6,6 +6,7 @@
 //! **Architecture invariant:** no logic. A conversion either yields a value of the model or names the
 //! field that has none.
 #![forbid(unsafe_code)]
+#![warn(missing_docs)]
 
 pub mod failure;
 pub mod field;
