@@ -199,6 +199,7 @@ fn pcap_receives_from_one_file_and_writes_to_another() {
 }
 
 #[test]
+#[ignore = "needs two CPUs: ./scripts/test"]
 fn two_workers_get_a_queue_each_where_the_driver_has_two() {
     enter_new_netns();
     ip("link add gw1 type veth peer name host1");
@@ -213,9 +214,7 @@ fn two_workers_get_a_queue_each_where_the_driver_has_two() {
         &pmd_config::probe::Environment::default(),
     );
     let two: pmd_config::cpu_set::CpuSet = host.cpus.allowed.iter().take(2).collect();
-    if two.len() < 2 {
-        return; // A host with one CPU has no place for a second worker.
-    }
+    assert_eq!(two.len(), 2, "this test needs two CPUs");
     node.cores = pmd_config::node::Cores::List(two.clone());
 
     let started = start(&node);

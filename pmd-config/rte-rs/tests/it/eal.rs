@@ -39,12 +39,11 @@ fn a_file_prefix_that_is_a_path_is_refused() {
 
 #[test]
 fn missing_hugepages_are_named_with_the_command_that_reserves_them() {
-    let reserved = std::fs::read_to_string("/proc/sys/vm/nr_hugepages").unwrap();
-    if reserved.trim() != "0" {
-        return; // this host has what the test needs to be missing
-    }
-    let options =
-        EalOptions { memory: Memory::Hugepages { mebibytes: 64 }, ..EalOptions::ordinary(64) };
+    let meminfo = std::fs::read_to_string("/proc/meminfo").unwrap();
+    let reserved = meminfo.lines().find_map(|line| line.strip_prefix("Hugetlb:")).unwrap();
+    let reserved_kib: u32 = reserved.trim_end_matches("kB").trim().parse().unwrap();
+    let memory = Memory::Hugepages { mebibytes: reserved_kib / 1024 + 64 };
+    let options = EalOptions { memory, ..EalOptions::ordinary(64) };
 
     let error = Eal::start(&options).unwrap_err();
 
