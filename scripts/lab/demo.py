@@ -14,12 +14,14 @@ import sys
 from . import demo_cluster, demo_redundancy, netns
 from .gateway import describe_mac
 from .netns import PATIENCE, Lab, LabError, run
+from .parts import Part, Weight
 from .report import Report, last_line
 from .stream import Stream
 from .topology import (KERNEL_HOST, MACHINES, NOTHING, PICTURE, SERVERS, UPLINK_TRUNK, VLAN20,
                        WALK1, WALK2, WEB, WEB_VNI, Network, Watch)
 from .wire import BROADCAST, mac_bytes
 
+PART = Part(weight=Weight.LONGEST)
 _SERVER, _VM2, _VM5 = SERVERS["server1"], MACHINES["vm2"], MACHINES["vm5"]
 
 

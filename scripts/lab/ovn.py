@@ -8,6 +8,8 @@ from .fabric import Leg, join
 from .foreign import OpenVswitch
 from .netns import Lab, LabError, inside, run, wait_listening, write_sysctl
 
+OVN_PACKAGES = ("ovn-central", "ovn-host", "ovn-controller-vtep", "openvswitch-vtep", "systemd")
+
 
 class Programs:
     """Programs of Open vSwitch and OVN in one namespace, with a folder for their sockets and logs."""

@@ -1,5 +1,6 @@
 """Runs the parts of a test run side by side, each exactly once and in a process of its own."""
 
+import enum
 import re
 import resource
 import subprocess
@@ -15,6 +16,31 @@ from .report import Report
 _CLOSING = re.compile(r"^(\d+) passed, (\d+) failed(?:, (\d+) skipped)?\n?\Z", re.MULTILINE)
 # Far beyond what a part of ./scripts/test needs: a hang should fail that part, not the whole run.
 HANG_SECONDS = 900.0
+
+
+class Weight(enum.IntEnum):
+    LIGHT = 0
+    # Keeps half a CPU or more busy once its streams run.
+    HEAVY = 1
+    # Heavy, and among the longest.
+    LONGEST = 2
+
+
+@dataclass(frozen=True)
+class Part:
+    """The declaration `PART` of a module in `lab.e2e`. A module without one has the defaults."""
+
+    weight: Weight = Weight.LIGHT
+    # Debian packages beyond those in scripts/lib.sh.
+    packages: tuple[str, ...] = ()
+    # The long run that includes the part, such as "soak fabric".
+    command: str | None = None
+    # Whether ./scripts/test runs it.
+    in_ci: bool = True
+
+    def __post_init__(self) -> None:
+        if not self.in_ci and not self.command:
+            raise ValueError("a part that ./scripts/test leaves out must name the command that runs it")
 
 
 @dataclass(frozen=True)

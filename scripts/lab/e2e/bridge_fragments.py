@@ -10,9 +10,11 @@ from scapy.packet import Raw
 from ..capture import Port
 from ..fabric import Station
 from ..netns import PATIENCE, inside, wait_until
+from ..parts import Part
 from ..report import Report
 from .overlay import VNI, Overlay
 
+PART = Part(command="soak bridge")
 MPLS = 0x8847
 FLOWS = 16
 ECT_0 = 2

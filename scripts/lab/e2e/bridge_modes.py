@@ -2,11 +2,13 @@
 
 from scapy.packet import Raw
 
+from ..parts import Part
 from ..report import Report
 from .rig import Rig
 from .tags import GUEST, SERVER, frame, q
 from .tunnels import VNI, TunnelRig, ip4, site, to, vxlan
 
+PART = Part(command="soak bridge")
 SITE = """\
 hosts: [{name: gw-a}]
 bridges: [{name: boot}]

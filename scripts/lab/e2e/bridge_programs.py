@@ -13,9 +13,11 @@ from typing import Any
 
 from ..netns import PATIENCE, LabError, inside, wait_until, write_sysctl
 from ..netns import run as execute
+from ..parts import Part
 from ..report import Report
 from .pair import COMPUTE, GATEWAYS, VID, VNI, Pair
 
+PART = Part(packages=("dnsmasq-base", "udhcpc", "keepalived", "radvd"), command="soak bridge", in_ci=False)
 # The only address that the DHCP server gives out.
 LEASED = "10.0.0.100"
 ROUTER, BEYOND = "fe80::1", "2001:db8:2::1"

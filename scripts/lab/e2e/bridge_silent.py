@@ -10,11 +10,13 @@ from collections.abc import Callable, Iterator
 from ..gateway import Gateway
 from ..netns import Lab, inside, wait_until
 from ..netns import run as command
+from ..parts import Part
 from ..report import Report
 from ..tally import Place, Tally, Way
 from .pair import DOWN, GATEWAYS, UP, VID, VNI, Pair
 from .redundancy_lease import judge_return, play, steady, whole
 
+PART = Part(command="soak bridge", in_ci=False)
 REASONS = ("TRUNK_SILENT", "TRUNK_PROBES_LOST", "VLAN_MISSING")
 PATIENCE = 60.0  # seconds
 QUIET_VM = "02:00:00:00:99:01"

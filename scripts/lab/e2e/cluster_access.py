@@ -9,8 +9,10 @@ import time
 
 from ..management import API, PEERS
 from ..netns import inside, run as run_command
+from ..parts import Part, Weight
 from .trio import Trio
 
+PART = Part(weight=Weight.LONGEST)
 BRIDGE = "bridges:\n  - {name: %s}\n"
 DENIED, OK = 8, 0
 SHORTEST_SECONDS = 60  # of the life of a certificate

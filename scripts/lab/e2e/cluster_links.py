@@ -9,8 +9,10 @@ import time
 from concurrent.futures import ThreadPoolExecutor
 
 from ..netns import inside, wait_until
+from ..parts import Part, Weight
 from .trio import NAMES, Trio
 
+PART = Part(weight=Weight.HEAVY)
 LINKS = int(os.environ.get("SLUICE_LAB_LINKS", "500"))  # all 4094 take minutes: ./scripts/soak links
 THREADS = 16
 REPEATED = 5  # every so many requests are sent a second time with the same id, to another member

@@ -15,10 +15,12 @@ from ..capture import Port
 from ..fabric import Fabric, add_address
 from ..gateway import Gateway
 from ..netns import PATIENCE, Lab, inside, wait_until, write_sysctl
+from ..parts import Part, Weight
 from ..report import Report
 from .evpn_pair import add_frr, expect, is_up, remote_macs, start_leaf, wait_up
 from .pair import FABRIC_MTU, VNI
 
+PART = Part(weight=Weight.HEAVY, packages=("gobgpd",), command="soak fabric")
 _UNIT = pathlib.Path(__file__).parents[3] / "packaging" / "sluiced.service"
 _VTEP = "10.254.0.1"
 _LEAVES = ["10.255.20.8", "10.255.20.9"]

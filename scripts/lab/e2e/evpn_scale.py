@@ -12,10 +12,12 @@ from ..bgp import ASN, Router
 from ..fabric import Fabric
 from ..gateway import Gateway
 from ..netns import Lab, LabError, wait_until
+from ..parts import Part
 from ..report import Report
 from .evpn_pair import PRINT, add_frr, type_in
 from .pair import FABRIC_MTU
 
+PART = Part(command="soak evpn-scale", in_ci=False)
 _VNIS = int(os.environ.get("SLUICE_LAB_VNIS", "1000"))
 _MACS_PER_VNI = 100
 _MAX_RATIO = 12

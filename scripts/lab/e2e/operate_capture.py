@@ -18,10 +18,12 @@ from scapy.packet import Raw
 
 from ..netns import PATIENCE, LabError, wait_until
 from ..netns import run as execute
+from ..parts import Part
 from ..report import Report
 from .rig import Rig
 from .tags import ALL, GUEST, SERVER, frame, q
 
+PART = Part(command="soak operate")
 SITE = """\
 hosts: [{name: gw-a}]
 bridges: [{name: web}, {name: db}]

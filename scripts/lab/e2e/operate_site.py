@@ -13,9 +13,11 @@ from typing import Any
 from .. import netns
 from ..management import API
 from ..netns import wait_until
+from ..parts import Part
 from ..report import Report
 from .pair import COMPUTE, GATEWAYS, WITNESS, Pair
 
+PART = Part(command="soak operate", in_ci=False)
 _PATIENCE = 40.0  # seconds for anything that should happen
 _FIRST, _SECOND = GATEWAYS
 _HOSTS = sorted((*GATEWAYS, COMPUTE))

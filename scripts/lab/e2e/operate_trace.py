@@ -20,9 +20,11 @@ from ..foreign import KernelBridge
 from ..gateway import Gateway, object_name
 from ..management import Management
 from ..netns import PATIENCE, Lab, LabError, wait_until
+from ..parts import Part
 from ..report import Report
 from ..wire import BROADCAST, Tag, ethernet, mac_bytes
 
+PART = Part(command="soak operate")
 A, B, VTEP = "gw-a", "gw-b", "k-3"
 # Each port is on the interface of its name.
 HOSTS = {"t0": A, "a1": A, "t1": B, "b1": B, "b2": B, "b3": B}

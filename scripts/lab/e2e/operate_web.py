@@ -15,10 +15,13 @@ from ..browser import Browser
 from ..management import API
 from ..netns import PATIENCE, LabError, inside, wait_until
 from ..netns import run as execute
+from ..parts import Part, Weight
 from ..report import Report
 from ..wire import ethernet
 from .pair import COMPUTE, GATEWAYS, VID, VNI, Pair
 
+PART = Part(weight=Weight.HEAVY, packages=("chromium", "chromium-driver", "libnss3-tools", "fonts-dejavu-core", "python3-venv"),
+            command="soak operate")
 MARKUP = '<img src=x onerror="document.title=1"><b>bold</b> &amp; </td><script>alert(1)</script>'
 STATION, UNLINKED = "52:54:00:12:ab:cd", 999
 FIRST_VIDS = (*range(10, 20), VID, *range(200, 229))

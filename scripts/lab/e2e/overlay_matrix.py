@@ -1,8 +1,10 @@
 """The long form of `overlay_transfer`, for `./scripts/soak overlay`: everything with everything."""
 
+from ..parts import Part
 from .overlay import Overlay
 from .overlay_transfer import OVERHEAD
 
+PART = Part(command="soak overlay", in_ci=False)
 OCTETS = 100_000_000
 UNDERLAYS = (1500, 1600, 9000)
 

@@ -9,11 +9,14 @@ from pathlib import Path
 from .. import numbered
 from ..netns import PATIENCE, wait_until
 from ..netns import run as execute
+from ..ovn import OVN_PACKAGES
+from ..parts import Part, Weight
 from ..report import Report
 from ..tally import Place, Tally, Way
 from .ovn_pair import OvnPair, block
 from .pair import GATEWAYS, VID
 
+PART = Part(weight=Weight.LONGEST, packages=OVN_PACKAGES, command="soak fabric")
 _UNIT = Path(__file__).parents[3] / "packaging" / "sluiced.service"
 # Until a gateway gives its controller up.
 _LOST_SECONDS = 20 + PATIENCE

@@ -12,9 +12,11 @@ from pathlib import Path
 from ..fabric import Fabric
 from ..gateway import Gateway
 from ..netns import Lab, run_ahead, wait_until
-from ..ovn import Programs
+from ..ovn import OVN_PACKAGES, Programs
+from ..parts import Part, Weight
 from ..report import Report
 
+PART = Part(weight=Weight.HEAVY, packages=OVN_PACKAGES, command="soak fabric", in_ci=False)
 _VNIS, _MACS_PER_VNI, _HYPERVISORS = 1000, 100, 10
 _RATIO = 12
 # So many fit in an argument of ovsdb-client.

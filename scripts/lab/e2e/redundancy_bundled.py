@@ -8,9 +8,11 @@ import types
 
 from ..foreign import OpenVswitch
 from ..netns import wait_until
+from ..parts import Part, Weight
 from .pair import GATEWAYS, Pair
 from .redundancy_lease import judge_planned, play, steady
 
+PART = Part(weight=Weight.LONGEST)
 SYSTEM = "02:00:00:00:00:01"
 
 

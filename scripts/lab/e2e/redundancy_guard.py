@@ -1,9 +1,12 @@
 """A trunk that its own `bpduGuard` shuts has failed like any other: the other gateway forwards in its place."""
 
 from ..capture import Port
+from ..parts import Part, Weight
 from .pair import Pair
 from .redundancy_lease import judge, play
 from .reserved import bpdu
+
+PART = Part(weight=Weight.HEAVY)
 
 
 class Guarded(Pair):

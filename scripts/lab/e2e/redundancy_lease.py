@@ -17,11 +17,13 @@ import time
 
 from .. import figures
 from ..netns import LabError, wait_until
+from ..parts import Part, Weight
 from ..tally import PER_SECOND
 from ..timers import LEASE_SECONDS, Stalls, check_lossless
 from . import aftermath
 from .pair import COMPUTE, DOWN, DOWN_ONE, GATEWAYS, REARMED_SECONDS, UP, UP_ONE, VID, WITNESS, Pair
 
+PART = Part(weight=Weight.LONGEST)
 FAULTS = int(os.environ.get("SLUICE_LAB_FAULTS", "0"))
 SEED = int(os.environ.get("SLUICE_LAB_SEED", "1"))
 GAP_MS = float(os.environ.get("SLUICE_LAB_GAP_MS", "inf"))

@@ -5,9 +5,11 @@ SLUICE_LAB_LINKS says how many; ./scripts/soak many has all 4094, which three da
 
 import os
 
+from ..parts import Part, Weight
 from .pair import VID, VNI, Pair
 from .redundancy_lease import judge, play
 
+PART = Part(weight=Weight.HEAVY)
 LINKS = int(os.environ.get("SLUICE_LAB_LINKS", "1000"))
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "2"))
 

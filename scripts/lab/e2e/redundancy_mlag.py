@@ -13,11 +13,13 @@ from .. import numbered
 from ..capture import Port
 from ..foreign import OpenVswitch
 from ..netns import PATIENCE, LabError, run as execute, wait_until
+from ..parts import Part, Weight
 from ..tally import Place, Tally, Way
 from ..timers import LEASE_SECONDS
 from .pair import DOWN_ONE, GATEWAYS, UP_ONE, VID, Pair, site
 from .redundancy_lease import LASTS, judge, judge_loss, judge_planned, lead, play, steady, summarize, whole
 
+PART = Part(weight=Weight.LONGEST)
 ROUNDS = int(os.environ.get("SLUICE_LAB_ROUNDS", "1"))
 _REDIRECTED = 50  # frames
 _EXPLAIN_MS = 300 + 2000 * LEASE_SECONDS  # a loss that is rare and hard to bring about again: the logs are printed

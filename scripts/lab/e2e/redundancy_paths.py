@@ -5,10 +5,12 @@ import socket
 
 from ..capture import Port
 from ..netns import wait_until
+from ..parts import Part, Weight
 from ..timers import Stalls, check_lossless
 from .pair import COMPUTE, GATEWAYS, VNI, WITNESS, Pair
 from .redundancy_lease import whole
 
+PART = Part(weight=Weight.HEAVY)
 _LOST = "HEARTBEAT_PATH_LOST"
 _PATIENCE = 30
 

@@ -9,9 +9,12 @@ import os
 import shutil
 
 from ..netns import wait_until
+from ..parts import Part, Weight
 from ..timers import Stalls, check_lossless
 from .pair import GATEWAYS, REARMED_SECONDS, WITNESS, Pair
 from .redundancy_lease import judge, play
+
+PART = Part(weight=Weight.LONGEST)
 
 
 def run(report):

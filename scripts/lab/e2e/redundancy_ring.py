@@ -9,8 +9,10 @@ import types
 from ..foreign import OpenVswitch
 from ..gateway import Gateway
 from ..netns import Lab, run as execute, wait_until
+from ..parts import Part, Weight
 from ..tally import Place, Tally, Way
 
+PART = Part(weight=Weight.LONGEST)
 VID = 10
 SWITCHES = ("sw1", "sw2")
 GATEWAYS = ("gw-a", "gw-b")

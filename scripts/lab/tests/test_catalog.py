@@ -1,0 +1,28 @@
+"""Every part of the end-to-end tests is run by ./scripts/test, or is listed as left out."""
+
+import unittest
+
+from lab.e2e import catalog
+from lab.parts import Part
+
+
+class CatalogTest(unittest.TestCase):
+    @classmethod
+    def setUpClass(cls):
+        cls.parts = catalog.discover()
+
+    def test_parts_are_found_and_shared_modules_are_not(self):
+        self.assertLessEqual({"demo", "tags", "chaos_lease"}, set(self.parts))
+        self.assertFalse({"rig", "chaos", "aftermath", "catalog"} & set(self.parts))
+
+    def test_each_part_runs_or_is_listed(self):
+        listed = {name for line in catalog.left_out(self.parts) for name in line.partition(": ")[2].split(", ")}
+        self.assertEqual(listed, set(self.parts) - set(catalog.select(self.parts)))
+
+    def test_each_family_has_a_part_in_ci(self):
+        families = {name.partition("_")[0] for name in self.parts if "_" in name} - {"chaos"}
+        self.assertLessEqual(families, {name.partition("_")[0] for name in catalog.select(self.parts)})
+
+    def test_a_part_outside_ci_needs_a_command(self):
+        with self.assertRaises(ValueError):
+            Part(in_ci=False)
