@@ -21,7 +21,7 @@ BUILD_PACKAGES=(libdpdk-dev libpcap-dev pkg-config gcc libc6-dev clang libclang-
 # The lab: namespaces, ping, and the Python of its driver.
 LAB_PACKAGES=(iproute2 iputils-ping python3)
 # The judges of the end-to-end tests, and the library that gives a daemon a wrong clock.
-JUDGE_PACKAGES=(tshark python3-scapy curl openssl python3-grpcio python3-protobuf libfaketime)
+JUDGE_PACKAGES=(tshark python3-scapy curl openssl python3-grpcio python3-protobuf python3-yaml libfaketime)
 # Foreign peers. The lab starts their programs itself, in namespaces of its own.
 PEER_PACKAGES=(openvswitch-switch frr iputils-arping dpdk-dev)
 # What the gateway is measured beside. The DPDK variant of Open vSwitch does not replace the other one.
@@ -99,6 +99,15 @@ need_nextest() {
     rm -rf "$SLUICE_TARGET/tools/build"
 }
 
+# Installs what the lab's parts declare: those of a long run such as "soak fabric", or those of ./scripts/test.
+need_lab_parts() {
+    local packages
+    read -ra packages < <("$PYTHON" -m lab.e2e.catalog packages "$@")
+    need_packages "${packages[@]}"
+    # Before the lab, which may have no network.
+    [[ " ${packages[*]} " != *" python3-venv "* ]] || "$PYTHON" -m lab.pypi
+}
+
 # Where the lab finds the binaries.
 export SLUICED=${SLUICED:-$SLUICE_TARGET/demo/sluiced} SLUICE=${SLUICE:-$SLUICE_TARGET/demo/sluice}
 export SLUICE_WITNESS=${SLUICE_WITNESS:-$SLUICE_TARGET/demo/sluice-witness}
@@ -112,6 +121,10 @@ build_targets() {
 build_binaries() { build_targets --bin sluiced --bin sluice --bin sluice-witness "$@"; }
 
 build_benchmarks() { build_binaries --bin sluice-perf --bin sluice-loadgen; }
+
+# Runs cargo for the tests, with debug assertions. It shares the demo's dependencies; its programs go to target/tests.
+cargo_for_tests() { CARGO_BUILD_BUILD_DIR=$SLUICE_TARGET CARGO_TARGET_DIR=$SLUICE_TARGET/tests cargo "$@"; }
+TEST_SETTINGS=(--config "$SLUICE_ROOT/.cargo/tests.toml" --workspace --locked)
 
 # Passes on what a build has to say, and of the hundreds of crates that it compiles only their number now and then.
 progress() {

@@ -32,7 +32,7 @@ fn grow(with_reader: bool, with_requests: bool) -> Cluster {
 }
 
 #[test]
-#[ignore = "a measurement: cargo test --profile demo -p bridge-model --test it bulk -- --ignored --nocapture"]
+#[ignore = "a measurement: cargo test --profile soak -p bridge-model --test it bulk -- --ignored --nocapture"]
 #[expect(clippy::disallowed_methods, reason = "it measures")]
 fn the_largest_site_grows_by_single_commands() {
     for (with_reader, with_requests) in [(false, false), (false, true), (true, false), (true, true)]

@@ -23,7 +23,7 @@ fn clock() -> Instant {
 }
 
 #[test]
-#[ignore = "a measurement: cargo test --profile demo -p cluster-mac-sync speed -- --ignored --nocapture"]
+#[ignore = "a measurement: cargo test --profile soak -p cluster-mac-sync speed -- --ignored --nocapture"]
 fn a_million_macs_from_one_host_to_the_next() {
     let (mut a, mut b) =
         (registry(1, &[1, 2], Limits::default()), registry(2, &[1, 2], Limits::default()));

@@ -414,7 +414,7 @@ fn after_a_power_cut_everything_acknowledged_is_there_and_nothing_else() {
 
 /// Prints figures; run by hand.
 #[test]
-#[ignore = "a measurement: cargo test --profile demo -p cluster-raft --lib store::tests::figures -- --ignored --nocapture"]
+#[ignore = "a measurement: cargo test --profile soak -p cluster-raft --lib store::tests::figures -- --ignored --nocapture"]
 fn figures() {
     let folder = tempfile::tempdir_in(".").unwrap();
     let path = folder.path().join("store");
