@@ -236,6 +236,10 @@ impl<'a> Script<'a> {
             self.after_all(100, 1500);
             self.begin(&[DeleteOtherTrunks], self.one);
         } else {
+            if self.plan.arbitration != Arbitration::Majority {
+                // The command is refused while the sibling's last claim is live.
+                self.now += u64::try_from(self.plan.timing().claim_hold().as_nanos()).unwrap();
+            }
             alone = Some(self.begin(&[ForwardAlone], self.one));
             self.wait(10, 1500);
             if self.maybe() {
