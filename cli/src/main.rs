@@ -1,7 +1,7 @@
 //! `sluice`, the operator's command line: a client of `sluice.v1` and of nothing else.
 //!
 //! Results go to stdout, everything else to stderr, and the exit code says what happened
-//! (`docs/ops/exit-codes.md`).
+//! (`docs/reference/exit-codes.md`).
 //!
 //! **Architecture invariant:** no knowledge of the gateway's inside. What it prints comes from the API,
 //! from the lists in `bridge-model`, or from a file that it was given.

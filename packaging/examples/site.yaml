@@ -1,5 +1,5 @@
 # An example site, which joins VLAN 10 on eth1 to the VM on vm1.
-# The manual's page docs/ops/site-file.md lists every key. Load the file with: sluice apply -f site.yaml
+# The manual's page docs/reference/site-file.md lists every key. Load the file with: sluice apply -f site.yaml
 hosts:
   - {name: gw-a}
 bridges:

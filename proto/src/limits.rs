@@ -1,4 +1,4 @@
-//! Sizes and counts that the API and its clients agree on. docs/ops/limits.md lists them for users.
+//! Sizes and counts that the API and its clients agree on. docs/reference/limits.md lists them for users.
 
 use std::time::Duration;
 

@@ -1,1 +1,1 @@
-"""The appliance lab: Sluice's packages in VMs with emulated NICs. docs/testing.md says what each part checks."""
+"""The appliance lab: Sluice's packages in VMs with emulated NICs. docs/develop/testing.md says what each part checks."""

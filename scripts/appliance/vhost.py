@@ -22,7 +22,7 @@ from .hardware import Hardware
 from .image import BARE_INIT
 from .vm import Launch, Vm
 
-_MANUAL = CHECKOUT / "docs/ops/vms.md"
+_MANUAL = CHECKOUT / "docs/setup/vms.md"
 _QUEUES = 4
 _ADDRESS = "10.0.10.2"
 _PORT = 5001

@@ -1,7 +1,7 @@
 //! The catalogue of conditions: everything that `sluice status` can report.
 //!
 //! Each condition is declared once, here. The daemon's status, `sluice explain` and
-//! `docs/ops/conditions.md` follow from this list. The daemon decides when a condition holds, and
+//! `docs/reference/conditions.md` follow from this list. The daemon decides when a condition holds, and
 //! adds the object and a message.
 
 /// How bad a condition is. A worse severity compares greater.
@@ -102,12 +102,12 @@ conditions! {
         meaning: "The file in the state folder that keeps the interfaces of `sluice interface add` could not be read at start-up.",
         effect: "These interfaces are missing, and no interface can be added or removed through the API. The interfaces of the node file work.",
         remedy: "Repair the file or move it away, then run `sluice interface reload`.",
-        details: "sluiced does not write to the file while it is damaged. See docs/ops/interfaces.md.";
+        details: "sluiced does not write to the file while it is damaged. See docs/operate/interfaces.md.";
     RevisionRefused = "REVISION_REFUSED", Error,
         meaning: "The cluster has committed a revision that this host cannot run in full.",
         effect: "This host runs what the message says: the part that fits, an older revision, or nothing. If it lacks VLANs, other gateways forward in its place where they can.",
         remedy: "Change what the message names, or roll back: `sluice rollback REVISION`.",
-        details: "The revision is valid for the site and for the member that checked it, but this host lacks something that it needs. If the site is over a limit, `sluice check -f FILE` on an export shows by how much. The condition clears when the whole site runs here. See docs/ops/limits.md.";
+        details: "The revision is valid for the site and for the member that checked it, but this host lacks something that it needs. If the site is over a limit, `sluice check -f FILE` on an export shows by how much. The condition clears when the whole site runs here. See docs/reference/limits.md.";
     StoreUnavailable = "STORE_UNAVAILABLE", Error,
         meaning: "This member cannot use its copy of the cluster's store.",
         effect: "Forwarding continues. This host refuses changes and does not vote. If the store has been open since the start, the host follows the other members in memory and takes part in fail-over.",
@@ -117,16 +117,16 @@ conditions! {
         meaning: "This member has committed changes that the leader's log lacks. A voter has gone back to an older disk, such as a VM snapshot.",
         effect: "This member keeps its copy and refuses that leader. It holds no lease, does not arbitrate, and refuses changes. The other members run without the lost changes.",
         remedy: "Save this member's site with `sluice export`. Then remove the member, join it again with an empty state folder, and apply what is missing.",
-        details: "\"A reverted disk\" in docs/ops/disks.md has the steps. The condition also clears if a leader with the same log returns.";
+        details: "\"A reverted disk\" in docs/operate/disks.md has the steps. The condition also clears if a leader with the same log returns.";
     CertificateExpired = "CERTIFICATE_EXPIRED", Error,
         meaning: "A certificate or CA that this host uses has expired.",
         effect: "New connections that depend on it fail: those of remote clients, of joining hosts, and with members before release 0.3.0.",
         remedy: "Do what the message says.",
-        details: "If the date is not in the past, check the clock of this host. See docs/ops/security.md.";
+        details: "If the date is not in the past, check the clock of this host. See docs/operate/security.md.";
     ForwarderConflict = "FORWARDER_CONFLICT", Error,
         meaning: "A gateway that is not in step with this cluster wants to forward the same VLANs.",
         effect: "One of the two has yielded, so no frame is doubled. Hosts that send to the one that has yielded do not reach these VLANs.",
-        remedy: "Decide which cluster stays. Join the other gateway to it (\"Replace a host\" in docs/ops/cluster.md), or stop it, or remove these VLAN links from its site.",
+        remedy: "Decide which cluster stays. Join the other gateway to it (\"Replace a host\" in docs/setup/cluster.md), or stop it, or remove these VLAN links from its site.",
         details: "Typical causes are a gateway that has lost its state folder, a cloned disk, and hosts that return after their cluster was founded anew. Both gateways report the condition.";
     NoLeader = "NO_LEADER", Error,
         meaning: "The cluster has no leader, because a majority of the voters cannot reach each other.",
@@ -142,7 +142,7 @@ conditions! {
         meaning: "No gateway forwards some linked VLANs, going by what the gateways report of their workers.",
         effect: "No frame passes between these VLANs and their bridges. In mode `mlag` known unicast may still pass.",
         remedy: "`sluice status --all-hosts` shows what keeps each gateway from forwarding.",
-        details: "Every member raises this after three seconds, plus what the lease exceeds 20 ms by. A VLAN that is administratively down or on no trunk does not count. See \"Which VLANs are forwarded\" in docs/ops/monitoring.md.";
+        details: "Every member raises this after three seconds, plus what the lease exceeds 20 ms by. A VLAN that is administratively down or on no trunk does not count. See \"Which VLANs are forwarded\" in docs/operate/monitoring.md.";
     VlansDuplicated = "VLANS_DUPLICATED", Error,
         meaning: "Several gateways of the site forward the same VLANs.",
         effect: "Flooded frames arrive twice or loop, and unicast is lost as MACs flap.",
@@ -177,7 +177,7 @@ conditions! {
         meaning: "A trunk has carrier, but trunk probes show that its switch port passes no frames in one direction or in both.",
         effect: "If other trunks can take all its VLANs, this one is withdrawn and counts as a trunk without carrier. Otherwise its VLANs are cut off.",
         remedy: "Check the switch port: its VLANs, spanning tree state, ACLs and error counters, and both fibres. The trunk returns by itself when probes pass.",
-        details: "It needs `trunkProbes` on the gateway bridge. See docs/ops/trunk-probes.md.";
+        details: "It needs `trunkProbes` on the gateway bridge. See docs/redundancy/trunk-probes.md.";
     LoopCut = "LOOP_CUT", Error,
         meaning: "Loop detection found that frames sent on one port or VLAN come back on another, and has blocked one of the two.",
         effect: "The VLAN on this trunk, or this access port, carries no traffic. The other end of the loop and all other VLANs keep forwarding.",
@@ -316,12 +316,12 @@ conditions! {
         meaning: "The wall clock of a member is more than five seconds from the cluster time, the median of the gateways' and witnesses' clocks.",
         effect: "That member's events and log lines have wrong times, and it may refuse the certificates of remote clients. Forwarding and fail-over do not use the wall clock.",
         remedy: "Synchronise that member's clock with NTP (`timedatectl`). No restart is needed.",
-        details: "If there are only two clocks to compare, each member names the other: check both. See docs/ops/clocks.md.";
+        details: "If there are only two clocks to compare, each member names the other: check both. See docs/operate/clocks.md.";
     CertificateExpiring = "CERTIFICATE_EXPIRING", Warning,
         meaning: "A certificate or CA that this host uses expires soon.",
         effect: "None until the date in the message; then connections that depend on it fail.",
         remedy: "Do what the message says.",
-        details: "The condition is raised in the last quarter of the certificate's lifetime, at most a year ahead. See docs/ops/security.md.";
+        details: "The condition is raised in the last quarter of the certificate's lifetime, at most a year ahead. See docs/operate/security.md.";
     ApiUnserved = "API_UNSERVED", Warning,
         meaning: "The node file sets an address for the remote API, but sluiced cannot serve the API there.",
         effect: "Remote clients cannot connect; the local socket works.",
@@ -349,12 +349,12 @@ conditions! {
         meaning: "Probes between two trunks of a gateway bridge are lost, and the evidence does not show which trunk is at fault.",
         effect: "No VLAN is moved. The VLANs of either trunk may be cut off from all or part of the physical network.",
         remedy: "Check both switch ports, the path between them, and that the switches flood 03:53:4c:50:52:42. To move the VLANs off a trunk, set `admin: down` on it.",
-        details: "In a quiet network, a broadcast from an end host usually shows which trunk is at fault, unless that trunk forwards no VLAN and can still send. See docs/ops/trunk-probes.md.";
+        details: "In a quiet network, a broadcast from an end host usually shows which trunk is at fault, unless that trunk forwards no VLAN and can still send. See docs/redundancy/trunk-probes.md.";
     VlanMissing = "VLAN_MISSING", Warning,
         meaning: "Probes pass between two trunks in some VLANs, but not in those that the message names.",
         effect: "Such a VLAN is cut off while the trunk that lacks it is its forwarder, now or after a fail-over. It is not moved.",
         remedy: "Allow the VLAN on the switch port and on the links between the switches, or leave it out of the trunk's `allowed` list.",
-        details: "The message names one trunk if another receives frames in the VLAN, and otherwise both. See docs/ops/trunk-probes.md.";
+        details: "The message names one trunk if another receives frames in the VLAN, and otherwise both. See docs/redundancy/trunk-probes.md.";
     PvidInconsistent = "PVID_INCONSISTENT", Warning,
         meaning: "PVST+ frames arrive on a trunk in a different VLAN than they were sent in, so the two VLANs are joined.",
         effect: "Frames of one VLAN leak into the other, and spanning tree protects neither VLAN.",
@@ -416,12 +416,12 @@ conditions! {
         meaning: "`sluice check` warns about an object: it is valid, but cannot carry frames as configured.",
         effect: "Frames that need this object are not forwarded.",
         remedy: "Follow the remedy that `sluice status` or `sluice describe` gives for the object. If the object is unused on purpose, do nothing.",
-        details: "A site may hold such objects on purpose, so this does not change the exit code of `sluice status`. The warnings are listed in docs/ops/site-file.md.";
+        details: "A site may hold such objects on purpose, so this does not change the exit code of `sluice status`. The warnings are listed in docs/reference/site-file.md.";
     NoFailover = "NO_FAILOVER", Info,
         meaning: "A gateway bridge has trunks on several hosts, but the cluster lacks the three arbiters that tell a dead gateway from one that is cut off.",
         effect: "If a gateway crashes, its VLANs stop until it is back. They do move when its trunk fails, or when it is drained or stopped.",
         remedy: "Join the missing gateway, if there is one. Otherwise add a witness on a third machine: `sluice cluster token --join witness`.",
-        details: "A witness forwards nothing and needs no DPDK. Without one, see `failoverWithoutWitness` in docs/ops/failover.md.";
+        details: "A witness forwards nothing and needs no DPDK. Without one, see `failoverWithoutWitness` in docs/redundancy/failover.md.";
     SingleFailure = "SINGLE_FAILURE", Info,
         meaning: "A VLAN has a single point of failure: the loss of one host, one trunk, one arbiter or one network of the heartbeats would stop it.",
         effect: "None yet.",
@@ -435,7 +435,7 @@ conditions! {
         meaning: "The CAs of the cluster are being replaced.",
         effect: "The old and the new CAs are both trusted until the rotation is finished.",
         remedy: "Do what the message says.",
-        details: "The steps of a rotation are in docs/ops/security.md.";
+        details: "The steps of a rotation are in docs/operate/security.md.";
     OnTrial = "ON_TRIAL", Info,
         meaning: "A commit-confirmed change is pending, and will be rolled back unless it is confirmed.",
         effect: "None yet.",
@@ -449,7 +449,7 @@ conditions! {
         meaning: "Transit between the trunks of this host does not carry everything that a cable would.",
         effect: "BPDUs pass, so spanning tree may choose this path for all VLANs. The frames that the message names are then lost or changed.",
         remedy: "Give all trunks of the gateway bridge `allowed: 1-4094`, the same `native` and `nativeEgress: untagged`, or change the key that the message names. If the switches send no such frames here, do nothing.",
-        details: "What transit carries is described in docs/ops/spanning-tree.md.";
+        details: "What transit carries is described in docs/redundancy/spanning-tree.md.";
     SharedMedium = "SHARED_MEDIUM", Info,
         meaning: "A gateway bridge passes data between more than two trunks of this host, so the switches' spanning tree sees a shared medium.",
         effect: "None if the switches are configured for it. A switch port that assumes a point-to-point link may start forwarding too early.",

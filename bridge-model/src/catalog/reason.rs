@@ -1,7 +1,7 @@
 //! The closed lists: why a frame was dropped, why one was consumed.
 //!
 //! Declared once; counters, API, CLI and documentation follow. Adding a reason here forces a name,
-//! a meaning and a remedy, and a test fails until `docs/ops/drop-reasons.md` names it.
+//! a meaning and a remedy, and a test fails until `docs/reference/drop-reasons.md` names it.
 
 use std::fmt;
 use std::str::FromStr;

@@ -1,7 +1,7 @@
 //! How the keys of the site file are declared.
 //!
 //! [`site_keys!`] declares a struct and its keys together. The reader, the writer, differences,
-//! `sluice set`, `sluice explain` and the tables of `docs/ops/site-file.md` follow from that.
+//! `sluice set`, `sluice explain` and the tables of `docs/reference/site-file.md` follow from that.
 
 use super::node::Node;
 use super::object::Object;

@@ -93,7 +93,7 @@ site_keys! {
         /// The multicast group of the underlay that the bridge's external VTEPs flood to. Hosts join
         /// it, and send one copy of a flooded frame to it in place of one to each of these VTEPs.
         flood_group: Option<IpAddr> = None => Key::optional("floodGroup", GROUP)
-            .note("See [Flood groups](external-vteps.md#flood-groups).");
+            .note("See [Flood groups](../integrate/external-vteps.md#flood-groups).");
         /// How long a learned entry may stay idle before it ages out.
         ageing: Ageing = Ageing::default() => Key::new("ageing", AGEING);
         /// How many MACs may be learned; of a transparent bridge, in each VLAN of its payload.
@@ -107,15 +107,15 @@ site_keys! {
         /// in front of them (QinQ). All payload VLANs share one MAC table. Without this or `transparent`,
         /// such frames are dropped as tagged_on_access and tunnel_tagged.
         dot1q_tunnel: bool = false => Key::new("dot1qTunnel", BOOL)
-            .note("See [Tags as payload](vlans.md#tags-as-payload).");
+            .note("See [Tags as payload](../setup/vlans.md#tags-as-payload).");
         /// ARP requests and IPv6 neighbour solicitations for addresses that are known for sure are
         /// answered where they arrive and not flooded. Repeated questions, probes, duplicate address
         /// detection and announcements always pass.
         neighbor_suppression: bool = false => Key::new("neighborSuppression", BOOL)
-            .note("See [ARP and ND suppression](suppression.md).");
+            .note("See [ARP and ND suppression](../setup/suppression.md).");
         /// The segment size that TCP peers announce to each other through a tunnel is lowered to what
         /// fits the bridge's effective MTU.
-        mss_clamp: bool = false => Key::new("mssClamp", BOOL).note("See [MTU](mtu.md).");
+        mss_clamp: bool = false => Key::new("mssClamp", BOOL).note("See [MTU](../setup/mtu.md).");
         /// The administrative state. While it is `down`, frames are dropped as admin_down.
         admin: AdminState = AdminState::Up => Key::new("admin", ADMIN);
     }
@@ -182,11 +182,11 @@ site_keys! {
         /// In mode `lease`: the trunks probe each other through the physical network. A trunk whose link is
         /// up while the switch passes nothing gives up its VLANs, and a VLAN that a switch port lacks is reported.
         trunk_probes: bool = false => Key::new("trunkProbes", BOOL)
-            .note("See [Trunk probes](trunk-probes.md).");
+            .note("See [Trunk probes](../redundancy/trunk-probes.md).");
         /// In a site without a witness: a gateway takes over the VLANs of another that is silent on management,
         /// underlay and trunk alike. If that gateway is only cut off, both forward.
         failover_without_witness: bool = false => Key::new("failoverWithoutWitness", BOOL)
-            .note("See [Two gateways](failover.md#two-gateways-without-a-witness).");
+            .note("See [Two gateways](../redundancy/failover.md#two-gateways-without-a-witness).");
         /// The administrative state. While it is `down`, frames are dropped as admin_down.
         admin: AdminState = AdminState::Up => Key::new("admin", ADMIN);
         /// Exceptions for reserved destination addresses, which are dropped as `reserved` otherwise.
@@ -277,7 +277,7 @@ site_keys! {
         /// `untagged`. The trunk accepts them with and without a tag either way.
         native_egress: Option<NativeEgress> = None
             => Key::optional("nativeEgress", NATIVE_EGRESS).unset("tagged")
-            .note("See [The native VLAN](vlans.md#the-native-vlan).");
+            .note("See [The native VLAN](../setup/vlans.md#the-native-vlan).");
         /// The TPID of the outer tag; frames with the other one are dropped as bad_tpid.
         tpid: Tpid = Tpid::default() => Key::new("tpid", TPID);
         /// The administrative state. While it is `down`, frames are dropped as admin_down.
@@ -294,16 +294,16 @@ site_keys! {
         /// BPDU guard: a spanning tree frame that arrives blocks the port, or its VLAN on a trunk. Use
         /// it where no bridge should be attached.
         bpdu_guard: bool = false => Key::new("bpduGuard", BOOL)
-            .note("See [Blocked ports](spanning-tree.md#blocked-ports).");
+            .note("See [Blocked ports](../redundancy/spanning-tree.md#blocked-ports).");
         /// Root guard: the trunk is blocked when a BPDU on it announces a better root than the other
         /// trunks of the gateway bridge receive.
         root_guard: bool = false => Key::new("rootGuard", BOOL);
         /// Loop detection sends probes here. With `false` it sends none until another port's probe
         /// shows a loop.
         loop_probes: bool = true => Key::new("loopProbes", BOOL)
-            .note("See [Loop probes](spanning-tree.md#loop-probes).");
+            .note("See [Loop probes](../redundancy/spanning-tree.md#loop-probes).");
         /// Each link of the trunk announces the host, the port, the VLANs and the LAG by LLDP.
-        lldp: bool = true => Key::new("lldp", BOOL).note("See [LLDP](lldp.md).");
+        lldp: bool = true => Key::new("lldp", BOOL).note("See [LLDP](../setup/lldp.md).");
         /// Where copies of its frames go.
         mirror: Mirror = Mirror::NONE => Group::<Mirror, _>::inline();
     }
@@ -390,11 +390,11 @@ site_keys! {
         /// BPDU guard: a spanning tree frame that arrives blocks the port, or its VLAN on a trunk. Use
         /// it where no bridge should be attached.
         bpdu_guard: bool = false => Key::new("bpduGuard", BOOL)
-            .note("See [Blocked ports](spanning-tree.md#blocked-ports).");
+            .note("See [Blocked ports](../redundancy/spanning-tree.md#blocked-ports).");
         /// Loop detection sends probes here. With `false` it sends none until another port's probe
         /// shows a loop.
         loop_probes: bool = true => Key::new("loopProbes", BOOL)
-            .note("See [Loop probes](spanning-tree.md#loop-probes).");
+            .note("See [Loop probes](../redundancy/spanning-tree.md#loop-probes).");
         /// Where copies of its frames go.
         mirror: Mirror = Mirror::NONE => Group::<Mirror, _>::inline();
     }

@@ -84,12 +84,12 @@ site_keys! {
         /// A second VTEP address, which redundant gateways share so that external VTEPs see them as
         /// one. The underlay has to route it to each of them.
         anycast_vtep: Option<IpAddr> = None => Key::optional("anycastVtep", ADDRESS)
-            .note("See [A pair as one VTEP](anycast.md).");
+            .note("See [A pair as one VTEP](../integrate/anycast.md).");
         /// The interfaces, or VLANs of them, on which the host speaks IP for its tunnels. It answers
         /// ARP, neighbour discovery and ping there.
         underlay: Vec<UnderlayLink> = Vec::new()
             => Key::new("underlay", UNDERLAY).nested(UnderlayLink::keys)
-            .note("See [The underlay](underlay.md).");
+            .note("See [The underlay](../setup/underlay.md).");
         /// Static routes to addresses that are on none of the host's links; the longest prefix wins.
         routes: Vec<Route> = Vec::new() => Key::new("routes", ROUTES).nested(Route::keys);
     }
@@ -286,7 +286,7 @@ site_keys! {
         /// Who tells the zone's hosts of external VTEPs and their MACs, besides `tunnels`: BGP EVPN
         /// through FRR, a `hardware_vtep` database, or a client of the API.
         control_plane: ControlPlane = ControlPlane::None => Key::new("controlPlane", CONTROL_PLANE)
-            .note("See [Controllers](controllers.md).");
+            .note("See [Controllers](../integrate/controllers.md).");
         /// The IP version of tunnels between its hosts; auto is IPv4 between two hosts that both have
         /// such a `vtep`, else IPv6.
         family: Option<IpFamily> = None => Key::new("ipVersion", IP_VERSION);
@@ -302,14 +302,14 @@ site_keys! {
         /// Copies the ECN field of the inner packet to the outer header (the normal mode of RFC 6040),
         /// so that the underlay can mark congestion instead of dropping packets.
         ecn: bool = false => Key::new("ecn", BOOL)
-            .note("Every peer has to [hand such marks on](tunnels.md#outer-headers).");
+            .note("Every peer has to [hand such marks on](../setup/tunnels.md#outer-headers).");
         /// The TTL, or IPv6 hop limit, of the outer header.
         ttl: u8 = Self::DEFAULT_TTL => Key::new("ttl", TTL);
         /// Which frames leave in IP fragments if they are too long for the tunnel: auto is IPv4 without
         /// the Don't Fragment bit; all adds multicast, broadcast and frames that are not IP; off
         /// neither fragments nor reassembles.
         fragmentation: Fragmentation = Fragmentation::Auto
-            => Key::new("fragmentation", FRAGMENTATION).note("See [MTU](mtu.md#fragmentation).");
+            => Key::new("fragmentation", FRAGMENTATION).note("See [MTU](../setup/mtu.md#fragmentation).");
         /// BFD between the hosts of the zone. When a session goes down, nothing is sent to that host
         /// and the MACs learned behind it are flushed.
         bfd: Option<BfdTimers> = Some(BfdTimers::default())
@@ -353,7 +353,7 @@ site_keys! {
         /// The address of the external VTEP. Hosts without a `vtep` of its IP version do not use the
         /// tunnel.
         remote: IpAddr => Key::new("remote", ADDRESS)
-            .note("See [External VTEPs](external-vteps.md).");
+            .note("See [External VTEPs](../integrate/external-vteps.md).");
         /// The bridges that it carries, each with a `vni`. Frames of others are dropped as
         /// vtep_unknown.
         bridges: Vec<Name> = Vec::new() => Key::new("bridges", NAMES);

@@ -480,8 +480,12 @@ fn examples(page: impl AsRef<Path>) -> Vec<String> {
 
 #[test]
 fn every_example_of_the_manual_is_accepted_but_for_what_it_leaves_out() {
-    let pages = std::fs::read_dir(Path::new(ROOT).join("docs/ops")).unwrap();
-    let found: Vec<String> = pages.flat_map(|page| examples(page.unwrap().path())).collect();
+    let pages = ["setup", "redundancy", "operate", "integrate", "reference", "develop"]
+        .into_iter()
+        .flat_map(|folder| std::fs::read_dir(Path::new(ROOT).join("docs").join(folder)).unwrap())
+        .map(|entry| entry.unwrap().path())
+        .filter(|path| path.extension().is_some_and(|extension| extension == "md"));
+    let found: Vec<String> = pages.flat_map(examples).collect();
     assert!(found.len() >= 8, "{}", found.len());
     for example in found {
         let errors = site::parse("example", &example).err();
@@ -504,5 +508,5 @@ fn the_examples_of_a_tutorial_build_a_whole_site_step_by_step() {
 
     assert_eq!(hosts_trunks_links("README.md"), (1, 1, 1));
     assert_eq!(hosts_trunks_links("docs/first-site.md"), (2, 2, 2));
-    assert_eq!(hosts_trunks_links("docs/ops/tunnels.md"), (2, 1, 1));
+    assert_eq!(hosts_trunks_links("docs/setup/tunnels.md"), (2, 1, 1));
 }

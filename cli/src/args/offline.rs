@@ -21,13 +21,13 @@ pub(crate) struct Explain {
 /// A generated page of the documentation.
 #[derive(Clone, Copy, Debug, clap::ValueEnum)]
 pub(crate) enum Page {
-    /// docs/ops/conditions.md
+    /// docs/reference/conditions.md
     Conditions,
-    /// docs/ops/drop-reasons.md
+    /// docs/reference/drop-reasons.md
     DropReasons,
-    /// docs/ops/exit-codes.md
+    /// docs/reference/exit-codes.md
     ExitCodes,
-    /// The tables of docs/ops/site-file.md
+    /// The tables of docs/reference/site-file.md
     SiteKeys,
 }
 

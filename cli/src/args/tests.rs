@@ -117,8 +117,13 @@ fn every_command_in_the_documents_and_in_our_own_texts_exists() {
     let pages = ["README", "docs/README", "docs/concepts", "docs/first-site", "docs/glossary"];
     let read = |page: &str| std::fs::read_to_string(format!("{root}/{page}.md")).unwrap();
     let mut texts = Vec::from(pages.map(read));
-    for entry in std::fs::read_dir(format!("{root}/docs/ops")).unwrap() {
-        texts.push(std::fs::read_to_string(entry.unwrap().path()).unwrap());
+    for folder in ["setup", "redundancy", "operate", "integrate", "reference", "develop"] {
+        for entry in std::fs::read_dir(format!("{root}/docs/{folder}")).unwrap() {
+            let path = entry.unwrap().path();
+            if path.extension().is_some_and(|extension| extension == "md") {
+                texts.push(std::fs::read_to_string(path).unwrap());
+            }
+        }
     }
     let listed: Vec<String> = texts.iter().flat_map(|page| shell_commands(page)).collect();
     texts.extend(listed);

@@ -142,7 +142,7 @@ fn whole_mistake(code: &'static str, message: String, help: &str) -> Mistake {
 }
 
 fn over_limit(excess: &Excess) -> Mistake {
-    whole_mistake("limit_exceeded", excess.to_string(), "docs/ops/limits.md lists all limits")
+    whole_mistake("limit_exceeded", excess.to_string(), "docs/reference/limits.md lists all limits")
 }
 
 fn read_base(path: &Path) -> Result<Topology, Failure> {

@@ -116,7 +116,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
         ),
         ErrorReason::UpgradeRequired => (
             "The request uses a feature that a member's release lacks, or a member is down and cannot be asked.",
-            "Upgrade, start or remove the members that the message names. See docs/ops/upgrade.md.",
+            "Upgrade, start or remove the members that the message names. See docs/operate/upgrade.md.",
         ),
         ErrorReason::NoOtherWay => (
             "This host has a VLAN that no other gateway could forward.",
@@ -136,7 +136,7 @@ pub(super) const fn error(reason: ErrorReason) -> Option<(&'static str, &'static
         ),
         ErrorReason::InterfaceNotAllowed => (
             "The interface names a socket, file or device that may not be named through the API.",
-            "Do what the message says. docs/ops/interfaces.md lists who may name what.",
+            "Do what the message says. docs/operate/interfaces.md lists who may name what.",
         ),
         ErrorReason::NodeFileInvalid => (
             "The node file cannot be read, has mistakes, or looks empty or cut off. Nothing was changed.",

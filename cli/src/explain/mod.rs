@@ -1,5 +1,5 @@
 //! Everything the product can say, explained: one catalogue of topics that `sluice explain` searches
-//! and that the pages under `docs/ops` are printed from.
+//! and that the pages under `docs/reference` are printed from.
 
 mod codes;
 mod fields;

@@ -11,10 +11,10 @@ use snapbox::{Data, assert_data_eq};
 use crate::golden_files::compare;
 use crate::sluice::{command, run};
 
-/// A page under `docs/ops` is what the program prints for it. `SNAPSHOTS=overwrite` rewrites it.
+/// A page under `docs/reference` is what the program prints for it. `SNAPSHOTS=overwrite` rewrites it.
 #[track_caller]
 fn check_page(page: &str) {
-    let path = format!("{}/../docs/ops/{page}.md", env!("CARGO_MANIFEST_DIR"));
+    let path = format!("{}/../docs/reference/{page}.md", env!("CARGO_MANIFEST_DIR"));
     let expected = Data::read_from(path.as_ref(), Some(DataFormat::Text));
     let outcome = run(&["explain", "--markdown", page]);
 
@@ -41,7 +41,7 @@ fn the_page_of_exit_codes_is_current() {
 fn the_tables_of_the_site_file_page_are_current() {
     const BEGIN: &str = "a test keeps them current.\n";
     const END: &str = "\n## How values are written";
-    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/ops/site-file.md");
+    let path = concat!(env!("CARGO_MANIFEST_DIR"), "/../docs/reference/site-file.md");
     let page = std::fs::read_to_string(path).unwrap();
     let (before, after) = (page.split_once(BEGIN).unwrap().0, page.split_once(END).unwrap().1);
 

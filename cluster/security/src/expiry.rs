@@ -132,7 +132,7 @@ fn warning(held: &InUse, host: &Name, renewal: Renewal, now: WallTime) -> Expiry
             "this host has not renewed it; its log says why, for example a full disk".to_owned()
         }
         (Usage::PeerCa | Usage::ClientCa, _) => {
-            "replace the CAs; see \"Rotate the CAs\" in docs/ops/security.md".to_owned()
+            "replace the CAs; see \"Rotate the CAs\" in docs/operate/security.md".to_owned()
         }
         (Usage::Operator, _) => {
             "replace it in the `tls` folder; the files are read again without a restart".to_owned()

@@ -2,7 +2,7 @@
 //!
 //! Nothing is counted here. A scrape copies what it needs into plain values, and a table of [`Family`] turns
 //! these into series, so no lock of the daemon is held while the answer is written. The same tables make
-//! `docs/ops/metrics.md`.
+//! `docs/reference/metrics.md`.
 
 mod family;
 mod member;

@@ -125,7 +125,7 @@ pub(super) fn read(
 ) -> Result<Stream, ProfileError> {
     let keys = Keys { stream: name, interfaces, tunnels };
     let section: Section = value.try_into().map_err(|error: toml::de::Error| {
-        let remedy = "compare with the table of keys in docs/ops/loadgen.md";
+        let remedy = "compare with the table of keys in docs/develop/loadgen.md";
         ProfileError::value(format!("streams.{name}"), error.message(), remedy)
     })?;
     let (from, to) = (keys.interface("from", &section.from)?, keys.interface("to", &section.to)?);

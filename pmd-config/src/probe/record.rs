@@ -79,7 +79,7 @@ pub struct RecordedPages {
 #[derive(Debug, thiserror::Error)]
 #[error(
     "cannot read {path}: {0}; restore the file, or delete it and undo the setup by hand \
-     (docs/ops/host-setup.md lists what it changes)",
+     (docs/setup/host-setup.md lists what it changes)",
     path = Record::PATH
 )]
 pub struct RecordError(String);

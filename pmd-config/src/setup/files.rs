@@ -136,7 +136,7 @@ fn daemon_drop_in(nics: &[RecordedNic]) -> String {
 pub(super) fn node_file(host: &Host, nics: &[RecordedNic]) -> String {
     let mut text =
         "# The node file of this host. `sluice host setup` wrote it and will not change it.\n\
-         # docs/ops/node-file.md lists all keys.\n"
+         # docs/reference/node-file.md lists all keys.\n"
             .to_owned();
     let name = if host.hostname.parse::<ObjectName>().is_ok() { &host.hostname } else { "gateway" };
     _ = writeln!(text, "name = \"{name}\"");

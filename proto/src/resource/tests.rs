@@ -203,8 +203,8 @@ fn every_object_of_a_site_survives_the_journey_there_and_back() {
 fn the_sites_of_the_manual_survive_the_journey_there_and_back() {
     let manual = concat!(
         include_str!("../../../docs/first-site.md"),
-        include_str!("../../../docs/ops/tunnels.md"),
-        include_str!("../../../docs/ops/underlay.md"),
+        include_str!("../../../docs/setup/tunnels.md"),
+        include_str!("../../../docs/setup/underlay.md"),
     );
     let examples = manual.split("```yaml\n").skip(1);
     let examples = examples.filter_map(|text| text.split_once("\n```"));

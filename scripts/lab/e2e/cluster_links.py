@@ -18,7 +18,7 @@ THREADS = 16
 REPEATED = 5  # every so many requests are sent a second time with the same id, to another member
 CONTENDED = 7  # every so many VLANs a second client wants for another bridge
 
-_GUIDE = os.path.join(os.path.dirname(__file__), *[os.pardir] * 3, "docs", "guides", "provision.py")
+_GUIDE = os.path.join(os.path.dirname(__file__), *[os.pardir] * 3, "docs", "integrate", "provision.py")
 
 
 def client_module():

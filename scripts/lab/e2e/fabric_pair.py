@@ -27,7 +27,7 @@ STREAM_MACS = (numbered.address(0), numbered.address(2))
 # The server of `reaches`, as a station of `numbered`.
 SERVER = 100
 _FRAMES = 20
-_GUIDES = pathlib.Path(__file__).parents[3] / "docs" / "guides"
+_GUIDES = pathlib.Path(__file__).parents[3] / "docs" / "integrate"
 
 
 def guide_blocks(page: str, language: str) -> list[str]:

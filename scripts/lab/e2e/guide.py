@@ -9,7 +9,7 @@ from ..netns import inside
 from .trio import Trio
 
 _ROOT = os.path.normpath(os.path.join(os.path.dirname(__file__), *[os.pardir] * 3))
-_GUIDES = os.path.join(_ROOT, "docs", "guides")
+_GUIDES = os.path.join(_ROOT, "docs", "integrate")
 _BLOCK = re.compile(r"^```(sh|python|grpcurl)\n(.*?)^```$", re.DOTALL | re.MULTILINE)
 _SERVICES = ("sluice.v1.GatewayConfig", "sluice.v1.GatewayCluster", "sluice.v1.GatewayState")
 _REFLECTION = "/grpc.reflection.v1.ServerReflection/ServerReflectionInfo"

@@ -71,7 +71,7 @@ class Site(Pair):
         return {**super().physical(), **links(FIRST_VIDS)}
 
     def admit_operator(self) -> None:
-        """Makes the credentials as docs/ops/web.md says."""
+        """Makes the credentials as docs/operate/web.md says."""
         self.desk = self.lab.namespace("desk")
         self.management.attach("desk", 50, self.desk)
         gateway = self.gateways[GATEWAYS[0]]

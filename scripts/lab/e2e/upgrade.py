@@ -95,7 +95,7 @@ class Upgrade:
         pair.lab.on_close(self.writer.stop)
 
     def replace(self, name: str, release: Release) -> None:
-        """Moves one member to a release, as docs/ops/upgrade.md says."""
+        """Moves one member to a release, as docs/operate/upgrade.md says."""
         self.report.title(f"{name} goes to {release.number()}")
         undrain = None
         if name in GATEWAYS:

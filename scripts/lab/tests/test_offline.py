@@ -12,7 +12,7 @@ ROOT = os.path.normpath(os.path.join(os.path.dirname(__file__), *[os.pardir] * 3
 
 class GuideTest(unittest.TestCase):
     def test_a_vlan_that_is_no_number_is_a_wrong_command_line(self):
-        script = os.path.join(ROOT, "docs", "guides", "provision.py")
+        script = os.path.join(ROOT, "docs", "integrate", "provision.py")
         for link in ("gw/abc", "gw", "/7"):
             for command in (["link", link, "web"], ["unlink", link]):
                 done = subprocess.run(

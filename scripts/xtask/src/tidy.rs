@@ -44,7 +44,7 @@ pub(crate) fn findings() -> Result<Vec<String>, TreeError> {
     }
     found.extend(undocumented_reasons(
         &tree::read("bridge-model/src/catalog/reason.rs")?,
-        &tree::read("docs/ops/drop-reasons.md")?,
+        &tree::read("docs/reference/drop-reasons.md")?,
     ));
     found.extend(unlinked_decisions(&files, &tree::read("docs/adr/README.md")?));
     Ok(found)
@@ -172,7 +172,7 @@ fn undocumented_reasons(source: &str, page: &str) -> Vec<String> {
     }
     names
         .filter(|name| !page.contains(&format!("`{name}`")))
-        .map(|name| format!("docs/ops/drop-reasons.md: `{name}` is missing"))
+        .map(|name| format!("docs/reference/drop-reasons.md: `{name}` is missing"))
         .collect()
 }
 

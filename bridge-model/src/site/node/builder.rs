@@ -232,7 +232,7 @@ impl Builder {
         match &mut parent.content {
             Content::List(items) if items.len() == ITEMS_MAX => {
                 let message = format!("this list has more than {ITEMS_MAX} items");
-                return Err(over_limit(&parent.place, message, "see docs/ops/limits.md"));
+                return Err(over_limit(&parent.place, message, "see docs/reference/limits.md"));
             }
             Content::List(items) => items.push(node),
             Content::Map(mapping) => match mapping.key.take() {

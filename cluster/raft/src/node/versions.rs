@@ -195,7 +195,7 @@ fn upgrade_required(needed: LogVersion, outdated: &[&Member], silent: &[&Member]
     }
     let message = format!(
         "this change uses a feature that needs log version {needed} on every member, so nothing \
-         was changed: {}, then repeat it (see docs/ops/upgrade.md)",
+         was changed: {}, then repeat it (see docs/operate/upgrade.md)",
         remedies.join("; ")
     );
     Failure::new(ErrorReason::UpgradeRequired, message).with("log_version", &needed)

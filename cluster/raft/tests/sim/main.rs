@@ -8,7 +8,7 @@
 //! ```
 //!
 //! A run has two phases. While faults come, nothing may become wrong (safety); after they have ended, the
-//! cluster must become whole again within a minute (liveness). See docs/ops/simulation.md.
+//! cluster must become whole again within a minute (liveness). See docs/develop/simulation.md.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,

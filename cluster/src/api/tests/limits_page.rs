@@ -1,4 +1,4 @@
-//! Holds the figures of docs/ops/limits.md to the constants that enforce them.
+//! Holds the figures of docs/reference/limits.md to the constants that enforce them.
 
 use bridge_model::compile::Numbering;
 use bridge_model::lacp::MAX_NODE;
@@ -49,13 +49,17 @@ const PRIVATE: &[[&str; 3]] = &[
     ["headers of a request", "cluster/src/api/server.rs", "HEADERS"],
     ["time until an answer", "cluster/src/api/server.rs", "REQUEST_TIMEOUT"],
     [
-        "requests for [other hosts](other-hosts.md) at once",
+        "requests for [other hosts](../operate/other-hosts.md) at once",
         "cluster/src/api/relay.rs",
         "ASKING_ONE",
     ],
-    ["requests for [other hosts](other-hosts.md) at once", "cluster/src/api/relay.rs", "ASKING"],
     [
-        "requests for [other hosts](other-hosts.md) at once",
+        "requests for [other hosts](../operate/other-hosts.md) at once",
+        "cluster/src/api/relay.rs",
+        "ASKING",
+    ],
+    [
+        "requests for [other hosts](../operate/other-hosts.md) at once",
         "cluster/src/api/relay/local.rs",
         "ANSWERING",
     ],
@@ -152,7 +156,7 @@ fn the_page_of_limits_has_the_figures_of_the_code() {
     let private = PRIVATE.iter().map(|[row, path, name]| (*row, constant(path, name)));
     let named = public.into_iter().chain(private).map(|(row, value)| (row.to_owned(), value));
     let counts = COUNT_LIMITS.iter().map(|of| (format!("`{}`", of.kind.collection()), of.limit));
-    let page = read("docs/ops/limits.md");
+    let page = read("docs/reference/limits.md");
 
     let wrong: Vec<_> =
         named.chain(counts).filter(|(row, value)| !figures(&page, row).contains(value)).collect();

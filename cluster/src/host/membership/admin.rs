@@ -156,7 +156,7 @@ async fn mint(shared: &Shared, author: Author, token: Token) -> Result<(), Failu
         }
         let message = format!(
             "the token would expire at {}, and the cluster's log has already passed that time: a clock is or \
-             was wrong. See `sluice cluster status` and docs/ops/clocks.md, or give a longer --lifetime",
+             was wrong. See `sluice cluster status` and docs/operate/clocks.md, or give a longer --lifetime",
             cluster_security::written(expires)
         );
         Failure { message, ..failure }

@@ -99,7 +99,7 @@ fn sections() -> [(&'static str, Vec<Description>); 7] {
 /// `SNAPSHOTS=overwrite` rewrites the page from its first section on.
 #[test]
 fn the_reference_of_the_metrics_is_current() {
-    let path = format!("{ROOT}/docs/ops/metrics.md");
+    let path = format!("{ROOT}/docs/reference/metrics.md");
     let page = std::fs::read_to_string(&path).unwrap();
     let mut expected = page.split("\n## ").next().unwrap().to_owned();
     for (heading, families) in sections() {
@@ -118,7 +118,7 @@ fn the_reference_of_the_metrics_is_current() {
     if std::env::var("SNAPSHOTS").is_ok_and(|action| action == "overwrite") {
         std::fs::write(&path, &expected).unwrap();
     } else {
-        assert_eq!(page, expected, "SNAPSHOTS=overwrite rewrites docs/ops/metrics.md");
+        assert_eq!(page, expected, "SNAPSHOTS=overwrite rewrites docs/reference/metrics.md");
     }
 }
 
@@ -163,7 +163,7 @@ fn every_alert_is_in_the_manual_and_has_a_test() {
     let alerts = names(read("packaging/monitoring/alerts.yml"), "alert: Sluice");
 
     assert!(alerts.contains("VlanNotLinked"));
-    assert_eq!(alerts, names(read("docs/ops/monitoring.md"), "| `Sluice"));
+    assert_eq!(alerts, names(read("docs/operate/monitoring.md"), "| `Sluice"));
     assert_eq!(alerts, names(read("packaging/monitoring/alerts.test.yml"), "alertname=\"Sluice"));
 }
 

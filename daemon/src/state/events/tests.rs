@@ -142,7 +142,7 @@ fn a_takeover_is_a_move_in_the_history_of_the_macs_that_its_vlan_has_then() {
 
 #[test]
 fn the_manual_names_every_event() {
-    let page = include_str!("../../../../docs/ops/events.md");
+    let page = include_str!("../../../../docs/operate/events.md");
     for what in EventType::ALL {
         let start = format!("| `{}` |", what.kind().name());
         let mut rows = page.lines().filter(|line| line.starts_with(&start));

@@ -1,4 +1,4 @@
-//! What DPDK's drivers do and do not tell. `docs/ops/nics.md` has the same table for operators.
+//! What DPDK's drivers do and do not tell. `docs/setup/nics.md` has the same table for operators.
 
 use super::LinkDetection;
 use std::time::Duration;
