@@ -117,7 +117,7 @@ conditions! {
         meaning: "This member has committed changes that the leader's log lacks. A voter has gone back to an older disk, such as a VM snapshot.",
         effect: "This member keeps its copy and refuses that leader. It holds no lease, does not arbitrate, and refuses changes. The other members run without the lost changes.",
         remedy: "Save this member's site with `sluice export`. Then remove the member, join it again with an empty state folder, and apply what is missing.",
-        details: "\"A reverted disk\" in docs/operate/disks.md has the steps. The condition also clears if a leader with the same log returns.";
+        details: "\"A reverted disk\" in docs/operate/recovery.md has the steps. The condition also clears if a leader with the same log returns.";
     CertificateExpired = "CERTIFICATE_EXPIRED", Error,
         meaning: "A certificate or CA that this host uses has expired.",
         effect: "New connections that depend on it fail: those of remote clients, of joining hosts, and with members before release 0.3.0.",

@@ -107,7 +107,7 @@ site_keys! {
         /// in front of them (QinQ). All payload VLANs share one MAC table. Without this or `transparent`,
         /// such frames are dropped as tagged_on_access and tunnel_tagged.
         dot1q_tunnel: bool = false => Key::new("dot1qTunnel", BOOL)
-            .note("See [Tags as payload](../setup/vlans.md#tags-as-payload).");
+            .note("See [Tags as payload](../setup/trunks.md#tags-as-payload).");
         /// ARP requests and IPv6 neighbour solicitations for addresses that are known for sure are
         /// answered where they arrive and not flooded. Repeated questions, probes, duplicate address
         /// detection and announcements always pass.
@@ -277,7 +277,7 @@ site_keys! {
         /// `untagged`. The trunk accepts them with and without a tag either way.
         native_egress: Option<NativeEgress> = None
             => Key::optional("nativeEgress", NATIVE_EGRESS).unset("tagged")
-            .note("See [The native VLAN](../setup/vlans.md#the-native-vlan).");
+            .note("See [The native VLAN](../setup/trunks.md#the-native-vlan).");
         /// The TPID of the outer tag; frames with the other one are dropped as bad_tpid.
         tpid: Tpid = Tpid::default() => Key::new("tpid", TPID);
         /// The administrative state. While it is `down`, frames are dropped as admin_down.
@@ -303,7 +303,7 @@ site_keys! {
         loop_probes: bool = true => Key::new("loopProbes", BOOL)
             .note("See [Loop probes](../redundancy/spanning-tree.md#loop-probes).");
         /// Each link of the trunk announces the host, the port, the VLANs and the LAG by LLDP.
-        lldp: bool = true => Key::new("lldp", BOOL).note("See [LLDP](../setup/lldp.md).");
+        lldp: bool = true => Key::new("lldp", BOOL).note("See [LLDP](../setup/trunks.md#lldp).");
         /// Where copies of its frames go.
         mirror: Mirror = Mirror::NONE => Group::<Mirror, _>::inline();
     }

@@ -84,7 +84,7 @@ site_keys! {
         /// A second VTEP address, which redundant gateways share so that external VTEPs see them as
         /// one. The underlay has to route it to each of them.
         anycast_vtep: Option<IpAddr> = None => Key::optional("anycastVtep", ADDRESS)
-            .note("See [A pair as one VTEP](../integrate/anycast.md).");
+            .note("See [A pair as one VTEP](../integrate/external-vteps.md#a-pair-as-one-vtep).");
         /// The interfaces, or VLANs of them, on which the host speaks IP for its tunnels. It answers
         /// ARP, neighbour discovery and ping there.
         underlay: Vec<UnderlayLink> = Vec::new()

@@ -1,5 +1,5 @@
 """A witness returns from a snapshot and forms a majority with a gateway that was down: "A reverted disk" in
-docs/operate/disks.md, with its remedy."""
+docs/operate/recovery.md, with its remedy."""
 
 import os
 import shutil

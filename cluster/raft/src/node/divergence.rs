@@ -72,7 +72,7 @@ impl Shared {
             return Some(
                 "this member runs from an older disk on which it was the only voter, and the cluster has gone on \
                  without it. Remove it on another member, and join it again with an empty state folder: see \
-                 \"A reverted disk\" in docs/operate/disks.md"
+                 \"A reverted disk\" in docs/operate/recovery.md"
                     .to_owned(),
             );
         }
@@ -89,7 +89,7 @@ impl Shared {
             "the log of {own} contradicts that of the leader {leader} at entry {index}, because a voter has gone \
              back to an older disk: {own} may have the only copy of some changes. Save it there (sluice export), \
              run `sluice cluster remove {own}` on {leader}, and join {own} again with an empty state folder: see \
-             \"A reverted disk\" in docs/operate/disks.md"
+             \"A reverted disk\" in docs/operate/recovery.md"
         ))
     }
 }

@@ -2,7 +2,7 @@
 //!
 //! Each record carries a CRC of its own, and the whole file is checked when it is opened. A torn tail
 //! that was never acknowledged is cut and reported; damage in what was acknowledged is refused, never
-//! skipped (see docs/setup/cluster.md, "A damaged store").
+//! skipped (see docs/operate/recovery.md, "A damaged store").
 
 //!
 //! What is read often is kept in memory too: every entry that is not purged, the vote, the snapshot.

@@ -105,7 +105,7 @@ impl Votes {
         format!(
             "there is no majority ({count}): changes wait, and `sluice status` on each gateway \
              says whether it still forwards. Start the missing voters, or repair the network to \
-             them; if they stay down, see \"A lost majority\" in docs/setup/cluster.md"
+             them; if they stay down, see \"A lost majority\" in docs/operate/recovery.md"
         )
     }
 
