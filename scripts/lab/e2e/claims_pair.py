@@ -1,4 +1,4 @@
-"""Rules C4 to C6 of docs/design/claims.md: two gateways and a compute host, without a witness."""
+"""Rules CL4 to CL6 of docs/design/claims.md: two gateways and a compute host, without a witness."""
 
 from ..netns import wait_until
 from .pair import GATEWAYS
@@ -17,28 +17,28 @@ def run(report):
 
 def _handovers(rack):
     plug = rack.unplug(VOTER)
-    rack.check(f"C4: the trunk of {VOTER} is cut, and {OTHER} takes its VLANs", rack.forwards_all(OTHER))
+    rack.check(f"CL4: the trunk of {VOTER} is cut, and {OTHER} takes its VLANs", rack.forwards_all(OTHER))
     rack.check(f"SINGLE_FAILURE names {OTHER}",
                wait_until(lambda: f"host {OTHER}" in str(rack.messages(OTHER, "SINGLE_FAILURE")), PATIENCE, 0.3))
     refused = rack.ask(VOTER, "drain", OTHER)
     rack.check(f"meanwhile {OTHER} cannot be drained",
                "no other host is ready" in refused.stderr and not rack.messages(VOTER, "DRAINED"))
     plug()
-    rack.check("C6: they stay there when the trunk returns", rack.forwards_all(OTHER, HOLD_SECONDS))
+    rack.check("CL6: they stay there when the trunk returns", rack.forwards_all(OTHER, HOLD_SECONDS))
 
     rack.change(VOTER, "drain", OTHER)
-    rack.check(f"C4: {OTHER} is drained, and {VOTER} takes all VLANs", rack.forwards_all(VOTER))
+    rack.check(f"CL4: {OTHER} is drained, and {VOTER} takes all VLANs", rack.forwards_all(VOTER))
     rack.change(VOTER, "undrain", OTHER)
 
     rack.shut_down(VOTER)
-    rack.check(f"C5: {VOTER}, the only voter, stops in order, and {OTHER} forwards", rack.forwards_all(OTHER, HOLD_SECONDS))
+    rack.check(f"CL5: {VOTER}, the only voter, stops in order, and {OTHER} forwards", rack.forwards_all(OTHER, HOLD_SECONDS))
     rack.boot(VOTER)
-    rack.check("C3: it starts again and opens nothing", rack.forwards_all(OTHER, HOLD_SECONDS))
+    rack.check("CL3: it starts again and opens nothing", rack.forwards_all(OTHER, HOLD_SECONDS))
 
 
 def _silence(rack):
     rack.kill(OTHER)
-    rack.check(f"C5: {OTHER} is killed, and silence moves nothing", rack.stays_down(HOLD_SECONDS + 1))
+    rack.check(f"CL5: {OTHER} is killed, and silence moves nothing", rack.stays_down(HOLD_SECONDS + 1))
     rack.check(f"{VOTER} says FAILED", wait_until(lambda: rack.status(VOTER).get("health") == "HEALTH_FAILED", PATIENCE, 0.3))
     rack.boot(OTHER)
     rack.check("traffic returns with the gateway", rack.flows())
@@ -46,7 +46,7 @@ def _silence(rack):
     rack.change(VOTER, "set", "gatewayBridges/gw", "failoverWithoutWitness=true")
     rack.change(VOTER, "wait", "--for=programmed")
     thaw = rack.freeze(OTHER)
-    rack.check(f"C5: with `failoverWithoutWitness`, {VOTER} takes over from a frozen {OTHER}", rack.forwards_all(VOTER))
+    rack.check(f"CL5: with `failoverWithoutWitness`, {VOTER} takes over from a frozen {OTHER}", rack.forwards_all(VOTER))
     thaw()
     rack.check("which forwards nothing when it wakes up", rack.forwards_all(VOTER, HOLD_SECONDS))
     rack.kill(VOTER)

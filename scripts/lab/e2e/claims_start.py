@@ -1,4 +1,4 @@
-"""Rules C2, C3 and C7 of docs/design/claims.md: whatever its disk says, a starting gateway is no second forwarder."""
+"""Rules CL2, CL3 and CL7 of docs/design/claims.md: whatever its disk says, a starting gateway is no second forwarder."""
 
 from ..netns import run as execute
 from ..netns import wait_until
@@ -32,7 +32,7 @@ def _old_state(rack, snapshot):
     rack.disks[REBOOTED].restore(snapshot.folder)
     heal = rack.cut(REBOOTED)
     rack.boot(REBOOTED)
-    rack.check("C3: with a disk from before the leases, and without management, it opens no VLAN",
+    rack.check("CL3: with a disk from before the leases, and without management, it opens no VLAN",
                rack.forwards_all(KEPT, HOLD_SECONDS + 1))
     rack.kill(REBOOTED)
     heal()
@@ -42,7 +42,7 @@ def _no_state(rack):
     rack.lose_state(REBOOTED)
     rack.boot(REBOOTED)
     rack.check("with an empty state folder, both gateways report two clusters", _both_name_the_conflict(rack))
-    rack.check("C3: and it opens no VLAN", rack.forwards_all(KEPT, 1))
+    rack.check("CL3: and it opens no VLAN", rack.forwards_all(KEPT, 1))
     rack.kill(REBOOTED)
 
 
@@ -54,8 +54,8 @@ def _two_forwarders(rack):
     execute("ip", "-n", rack.segment, "link", "set", REBOOTED, "nomaster")
     mend_underlay = rack.blackhole(REBOOTED)
     rack.boot(REBOOTED)
-    rack.check("C2: where it hears nobody, it opens its VLANs", wait_until(has_open_vlans, PATIENCE, 0.2))
+    rack.check("CL2: where it hears nobody, it opens its VLANs", wait_until(has_open_vlans, PATIENCE, 0.2))
     mend_underlay()
-    rack.check("C7: it yields once the two clusters hear each other", wait_until(lambda: not has_open_vlans(), PATIENCE, 0.2))
+    rack.check("CL7: it yields once the two clusters hear each other", wait_until(lambda: not has_open_vlans(), PATIENCE, 0.2))
     execute("ip", "-n", rack.segment, "link", "set", REBOOTED, "master", "lan")
     rack.check(f"{KEPT} does not, and both name the cause", _both_name_the_conflict(rack) and rack.forwards_all(KEPT, 1))

@@ -1,4 +1,4 @@
-"""Rule C5 of docs/design/claims.md: one gateway forwards without a majority, and an end host's claims do not stop it."""
+"""Rule CL5 of docs/design/claims.md: one gateway forwards without a majority, and an end host's claims do not stop it."""
 
 import contextlib
 import time
@@ -24,7 +24,7 @@ def run(report):
         with contextlib.closing(Port(rack.segment, LOST)) as trunk:
             def recorded():
                 return [frame for frame in trunk.recorder.routine.copy() if _MAGIC in frame]
-            rack.check(f"C1: {LOST} forwards, and sends claims into its trunk",
+            rack.check(f"CL1: {LOST} forwards, and sends claims into its trunk",
                        wait_until(lambda: len(recorded()) >= 4, PATIENCE, 0.1) and LOST in rack.forwarders().values())
             claims = recorded()[:4]
         _orderly_stop(rack)
@@ -36,7 +36,7 @@ def run(report):
 def _orderly_stop(rack):
     rack.kill(WITNESS)
     rack.shut_down(LOST)
-    rack.check(f"C5: the witness is down and {LOST} stops in order: {SURVIVOR} forwards",
+    rack.check(f"CL5: the witness is down and {LOST} stops in order: {SURVIVOR} forwards",
                rack.forwards_all(SURVIVOR, HOLD_SECONDS + 1))
 
 
@@ -45,7 +45,7 @@ def _forward_alone(rack):
     rack.boot(SURVIVOR)
     rack.check("after a power loss it boots alone, and forwards nothing", rack.stays_down(HOLD_SECONDS + 0.5))
     rack.change(SURVIVOR, "cluster", "forward-alone")
-    rack.check("C5: `cluster forward-alone` opens all VLANs, and status says so",
+    rack.check("CL5: `cluster forward-alone` opens all VLANs, and status says so",
                rack.forwards_all(SURVIVOR) and rack.gateways[SURVIVOR].wait_reason("FORWARDING_ALONE"))
     rack.change(SURVIVOR, "cluster", "forward-alone", "--undo")
     rack.check("`--undo` closes them", rack.stays_down(0.5))
@@ -88,7 +88,7 @@ def _others_boot(rack):
     """At first they form a majority that cannot reach the survivor's management address."""
     heal = rack.cut(SURVIVOR)
     rack.boot(LOST, WITNESS)
-    rack.check(f"C3: {LOST} and the witness boot, and no VLAN gets a second forwarder", rack.flows(2 * HOLD_SECONDS))
+    rack.check(f"CL3: {LOST} and the witness boot, and no VLAN gets a second forwarder", rack.flows(2 * HOLD_SECONDS))
     heal()
     rack.wait_redundant()
-    rack.check("C6: forwarding alone ends by itself", not rack.messages(SURVIVOR, "FORWARDING_ALONE") and rack.flows())
+    rack.check("CL6: forwarding alone ends by itself", not rack.messages(SURVIVOR, "FORWARDING_ALONE") and rack.flows())
