@@ -1,6 +1,6 @@
 """`./scripts/bench tcp`: TCP between two guests with TSO, through Sluice and through Open vSwitch with DPDK.
 
-The switch polls on one CPU, and the guests have the others. docs/setup/vms.md explains the rows.
+The switch polls on one CPU, and the guests have the others. docs/develop/benchmarks.md explains the rows.
 """
 
 import argparse
