@@ -1,4 +1,4 @@
-//! One member's share of the replicated log: a Raft node and its durable store.
+//! One member's part of the replicated log: a Raft node and its durable store.
 //!
 //! ```text
 //!   node ---> openraft ---> adapter ---> store (redb)
@@ -9,8 +9,8 @@
 //! [`bridge_model::replicated`] decides what a command does; this crate orders, stores and carries
 //! commands.
 //!
-//! **Architecture invariant:** it opens no socket and knows no certificate. The caller brings the
-//! transport and the wall clock, so `tests/sim` can run whole clusters from a seed.
+//! **Architecture invariant:** this crate opens no socket and handles no certificate. The caller
+//! supplies the transport and the wall clock, so `tests/sim` can run whole clusters from a seed.
 #![forbid(unsafe_code)]
 
 pub mod adapter;

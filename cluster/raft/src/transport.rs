@@ -1,7 +1,7 @@
-//! How members reach each other: one message, one answer.
+//! Request-response messaging between members.
 //!
-//! [`Transport`] is what the node uses; [`Handler`] is what it offers. Between them is gRPC with mutual
-//! TLS in production, and a simulated network in the simulation.
+//! A node sends through a [`Transport`] and receives through a [`Handler`]. Production connects the
+//! two by gRPC with mutual TLS, and the simulation by a simulated network.
 
 use std::fmt;
 use std::time::Duration;
@@ -9,51 +9,41 @@ use std::time::Duration;
 use bridge_model::replicated::NodeId;
 use proto::cluster::{PeerRequest, PeerResponse};
 
-/// The largest log entry. It holds any site that is within the limits of a site.
+/// Maximum size of a log entry, enough for any site within the documented limits.
 pub const ENTRY_BYTES: usize = 64 << 20;
 
-/// The largest message between members, in octets: the answer to an entry has each object before and after.
+/// Maximum size of a message between members, in bytes. The response to a proposal carries each
+/// object both before and after the change.
 pub const MESSAGE_OCTETS: usize = 3 * ENTRY_BYTES;
 
-/// A member to call.
+/// The destination of a call.
 #[derive(Clone, Debug, PartialEq, Eq, Hash)]
 pub struct Callee {
-    /// Its number.
     pub node: NodeId,
     /// `host:port`
     pub address: String,
-    /// Which connection.
     pub lane: Lane,
 }
 
-/// What keeps heartbeats from waiting behind a hundred thousand stations.
+/// The connection that carries a call. Separate connections keep heartbeats from queueing behind a
+/// hundred thousand MAC entries.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash)]
 pub enum Lane {
-    /// Consensus.
+    /// Consensus messages.
     Control,
-    /// Snapshots and stations.
+    /// Snapshots and MAC sync.
     Bulk,
 }
 
-/// A message was not answered.
+/// A call got no response.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum CallError {
-    /// Nobody answers there, or not in time. The message may have arrived.
+    /// The peer is down or timed out. The request may have arrived.
     #[error("{callee} does not answer: {why}")]
-    Unreachable {
-        /// Who.
-        callee: Callee,
-        /// Why.
-        why: String,
-    },
-    /// Whoever answers there is not this member.
+    Unreachable { callee: Callee, why: String },
+    /// The peer at that address is not the expected member.
     #[error("{callee} refuses: {why}")]
-    Refused {
-        /// Who.
-        callee: Callee,
-        /// Why.
-        why: String,
-    },
+    Refused { callee: Callee, why: String },
 }
 
 impl fmt::Display for Callee {
@@ -62,10 +52,10 @@ impl fmt::Display for Callee {
     }
 }
 
-/// Sends messages.
+/// Sends requests to other members.
 #[tonic::async_trait]
 pub trait Transport: fmt::Debug + Send + Sync + 'static {
-    /// Sends one message and waits for its answer, at most `limit`.
+    /// Sends one request and waits up to `limit` for the response.
     async fn call(
         &self,
         to: &Callee,
@@ -73,13 +63,14 @@ pub trait Transport: fmt::Debug + Send + Sync + 'static {
         limit: Duration,
     ) -> Result<PeerResponse, CallError>;
 
-    /// No further calls are expected: the connection may end after those under way.
+    /// Signals that no further calls are expected, so the connection may close once those in flight
+    /// finish.
     fn release(&self, _to: &Callee) {}
 }
 
-/// Answers messages. The transport has checked that the sender's certificate names `from`.
+/// Handles requests from other members. The transport has checked that the sender's certificate
+/// names `from`.
 #[tonic::async_trait]
 pub trait Handler: fmt::Debug + Send + Sync + 'static {
-    /// Answers one message.
     async fn handle(&self, request: PeerRequest) -> PeerResponse;
 }

@@ -1,4 +1,4 @@
-//! Who was heard of, and when: what elections, the leader's own doubt and `status` go by.
+//! Times of last contact with other members, for elections, the leader's quorum check and `status`.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
@@ -7,7 +7,7 @@ use bridge_model::replicated::NodeId;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// When signs of life came. Shared by the handler, the network, and the drivers of the node.
+/// Shared by the request handler, the network adapter and the node's tasks.
 #[derive(Debug, Default)]
 pub(crate) struct Contact {
     inner: Mutex<Inner>,
@@ -15,65 +15,65 @@ pub(crate) struct Contact {
 
 #[derive(Debug, Default)]
 struct Inner {
-    /// The last message or answer of each member.
+    /// Time of the last request or response from each member.
     heard: BTreeMap<NodeId, Instant>,
-    /// The last time each member has acknowledged that this one leads.
+    /// Time at which each member last acknowledged this node as leader.
     followed: BTreeMap<NodeId, Instant>,
-    /// The last sign of a leader: one that leads, or a candidate that was voted for.
+    /// Time at which this node last accepted a leader's message or granted a vote.
     leader: Option<Instant>,
-    /// A member of another leader's majority has refused this one's log.
+    /// A member of another leader's majority has refused this node's log.
     has_rival: bool,
 }
 
 impl Contact {
-    /// A message or an answer came.
+    /// Records a request or response from a member.
     pub(crate) fn heard(&self, from: NodeId) {
         self.inner.lock().heard.insert(from, Instant::now());
     }
 
-    /// A leader was obeyed, or a candidate was voted for.
+    /// Records that this node accepted a leader's message or granted a vote.
     pub(crate) fn led(&self) {
         self.inner.lock().leader = Some(Instant::now());
     }
 
-    /// A member obeys this one, as of a message sent at `sent`.
+    /// Records that a follower acknowledged a message that was sent at `sent`.
     pub(crate) fn followed(&self, by: NodeId, sent: Instant) {
         let mut inner = self.inner.lock();
         let last = inner.followed.entry(by).or_insert(sent);
         *last = (*last).max(sent);
     }
 
-    /// A member has refused this one's log, and follows another leader.
+    /// Records that a member refused this node's log and follows another leader.
     pub(crate) fn note_rival(&self) {
         self.inner.lock().has_rival = true;
     }
 
-    /// Whether that has happened to the only voter. One of several forgets it, because its own majority decides,
-    /// and it may be the only voter once the diverged member is removed.
+    /// Whether this node is the only voter and has a rival leader. With several voters the flag is
+    /// cleared: the majority decides then, and this node may become the only voter once the
+    /// diverged member is removed.
     pub(crate) fn check_rival(&self, voter_count: usize) -> bool {
         let mut inner = self.inner.lock();
         inner.has_rival &= voter_count == 1;
         inner.has_rival
     }
 
-    /// When a leader was heard of.
     pub(crate) fn last_leader(&self) -> Option<Instant> {
         self.inner.lock().leader
     }
 
-    /// A leader was heard of within `span`.
+    /// Whether a leader was heard from within `span`.
     pub(crate) fn is_led(&self, span: Duration) -> bool {
         self.last_leader().is_some_and(|at| at.elapsed() <= span)
     }
 
-    /// Who has obeyed this one within `span`.
+    /// The members that have acknowledged this node as leader within `span`.
     pub(crate) fn followers(&self, span: Duration) -> BTreeSet<NodeId> {
         let inner = self.inner.lock();
         let fresh = inner.followed.iter().filter(|(_, at)| at.elapsed() <= span);
         fresh.map(|(&id, _)| id).collect()
     }
 
-    /// How long ago each member was heard of.
+    /// Time since the last message from each member.
     pub(crate) fn ages(&self) -> BTreeMap<NodeId, Duration> {
         self.inner.lock().heard.iter().map(|(&id, at)| (id, at.elapsed())).collect()
     }

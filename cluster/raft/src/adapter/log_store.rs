@@ -1,8 +1,8 @@
-//! The store as openraft sees its log.
+//! openraft's log storage over a [`Store`].
 //!
-//! openraft awaits each append before it takes the next command, so commands would never share a flush. A
-//! leader's own commands are therefore reported as stored at once, and the two ways by which an entry can have
-//! any effect wait for the disk instead: replication, through [`FlushedLog`], and the state machine.
+//! openraft awaits each append before it takes the next command, so commands would never share a
+//! flush. A leader's own commands are therefore reported as stored at once. The two consumers of an
+//! entry wait for the disk instead: replication, through [`FlushedLog`], and the state machine.
 
 use std::fmt::Debug;
 use std::io;
@@ -15,19 +15,18 @@ use crate::store::{Store, StoreError};
 use crate::types::TypeConfig;
 use crate::types::convert::{Entry, LogId, Vote};
 
-/// The log of one member. A clone reads the same one.
+/// One member's log. Clones refer to the same log.
 #[derive(Clone, Debug)]
 pub struct LogStore {
     store: Store,
 }
 
 impl LogStore {
-    /// The log in a store.
     pub fn new(store: Store) -> Self {
         Self { store }
     }
 
-    /// Whether this member makes the entry just now, as the leader, from a command.
+    /// Whether the entry is a command that this member is appending as the current leader.
     fn is_own_command(&self, entry: &Entry) -> bool {
         let maker = entry.log_id.leader_id;
         matches!(entry.payload, EntryPayload::Normal(_))
@@ -36,7 +35,7 @@ impl LogStore {
     }
 }
 
-/// The log as replication reads it: an entry is returned once it is on disk.
+/// The log reader for replication, which returns entries only once they are on disk.
 #[derive(Debug)]
 pub struct FlushedLog(Store);
 
@@ -104,9 +103,10 @@ impl RaftLogStorage<TypeConfig> for LogStore {
 
     async fn read_vote(&mut self) -> Result<Option<Vote>, StorageError<u64>> {
         let vote = self.store.vote().map_err(|why| StorageIOError::read_vote(&why))?;
-        // Read when a node starts. One that led would go on leading in its old term, and answer reads by
-        // what it had noted as committed, which may be less than what it has acknowledged. As a
-        // candidate of that term it has to be elected again, and its first entry settles what is.
+        // openraft reads the vote at start-up. A former leader would resume in its old term and
+        // serve reads from its stored commit index, which may lag behind what it has acknowledged.
+        // Demoted to a candidate, it must win a new election, and its first entry then establishes
+        // the commit index.
         let own = self.store.identity().map(|identity| identity.node.0);
         let stands = |vote: &Vote| Some(vote.leader_id.node_id) == own;
         Ok(vote.map(|vote| if stands(&vote) { Vote { committed: false, ..vote } } else { vote }))

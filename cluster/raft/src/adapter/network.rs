@@ -1,8 +1,8 @@
-//! openraft's messages over a [`Transport`].
+//! openraft's network over a [`Transport`].
 //!
-//! Two things are different from what openraft would do on its own. A message may take as long as its
-//! size needs, and while it is on its way empty ones go beside it: a large change must not look like a
-//! dead leader. And a leader can be muted: it sends nothing then, so that others may be elected.
+//! The adapter adds two things. A message's timeout grows with its size, and heartbeats are sent
+//! while it is in flight, so that a large change does not look like a dead leader. And a leader can
+//! be muted, so that another can be elected.
 
 use std::fmt;
 use std::sync::Arc;
@@ -33,27 +33,23 @@ use crate::types::convert::{
 use crate::types::entry::entry_to_proto;
 use crate::types::{Peer, TypeConfig};
 
-/// Entries beyond this many octets are sent in several messages.
+/// An append request larger than this is split into several.
 const APPEND_OCTETS: usize = 4 << 20;
 
-/// The slowest link that is reckoned with, in octets per second.
+/// The lowest link speed that timeouts allow for, in bytes per second.
 const SLOWEST: u64 = 512 << 10;
 
-/// What all connections of a node have in common.
+/// State shared by all connections of a node.
 pub(crate) struct Links {
-    /// The cluster.
     pub(crate) cluster: ClusterId,
-    /// This member.
     pub(crate) node: NodeId,
-    /// How others are reached.
     pub(crate) transport: Arc<dyn Transport>,
-    /// Who was heard of.
     pub(crate) contact: Arc<Contact>,
-    /// Nothing is sent as a leader.
+    /// While set, no append requests, snapshots or heartbeats are sent.
     pub(crate) muted: AtomicBool,
-    /// Between two empty messages.
+    /// Interval between heartbeats.
     pub(crate) heartbeat: Duration,
-    /// How long a small message may take.
+    /// Timeout of a small message.
     pub(crate) patience: Duration,
 }
 
@@ -63,30 +59,22 @@ impl fmt::Debug for Links {
     }
 }
 
-/// A message was not answered as it should be.
+/// A call got no usable response.
 #[derive(Debug, thiserror::Error)]
 pub(crate) enum LinkError {
-    /// The transport failed.
     #[error(transparent)]
     Call(#[from] CallError),
-    /// The member cannot answer.
+    /// The peer responded with an error.
     #[error("{callee} cannot answer: {}", .error.message)]
-    Peer {
-        /// Who.
-        callee: Callee,
-        /// What it says.
-        error: cluster::PeerError,
-    },
-    /// The answer is not one to this message.
+    Peer { callee: Callee, error: cluster::PeerError },
+    /// The response does not match the kind of request.
     #[error("{0} answered with an unexpected kind of message")]
     Nonsense(Callee),
-    /// This leader is muted.
     #[error("this member is stepping down as leader and sends nothing")]
     Muted,
 }
 
 impl Links {
-    /// Sends a message and waits for the answer.
     pub(crate) async fn call(
         &self,
         callee: &Callee,
@@ -113,7 +101,7 @@ impl Links {
         }
     }
 
-    /// Says that this leader is there, and nothing else.
+    /// Sends a heartbeat: an empty append request.
     pub(crate) async fn beat(&self, callee: &Callee, vote: cluster::Vote) {
         let message = peer_request::Message::Append(cluster::AppendRequest {
             vote: Some(vote),
@@ -134,7 +122,7 @@ impl Links {
     }
 }
 
-/// Makes [`Link`]s.
+/// openraft's factory of [`Link`]s.
 #[derive(Clone, Debug)]
 pub(crate) struct Network(pub(crate) Arc<Links>, pub(crate) Store);
 
@@ -151,7 +139,7 @@ impl RaftNetworkFactory<TypeConfig> for Network {
     }
 }
 
-/// One member, as openraft reaches it.
+/// openraft's client for one member.
 #[derive(Debug)]
 pub(crate) struct Link {
     links: Arc<Links>,
@@ -167,7 +155,7 @@ impl Link {
         Callee { node: self.node, address: self.address.clone(), lane }
     }
 
-    /// Sends a message of a leader; while it is on its way, empty ones go beside it.
+    /// Sends a leader's message, and heartbeats for as long as it is in flight.
     async fn call_as_leader(
         &self,
         lane: Lane,
@@ -194,21 +182,22 @@ impl Link {
         }
     }
 
-    /// The vote in an answer to `own`. A later leadership of this member is one that a reverted disk has lost, and
-    /// openraft would resume it without its entries.
+    /// Converts the vote in a response to `own`. If it names this member as the leader of a later
+    /// term, a reverted disk has lost that term. The vote is then marked uncommitted, or openraft
+    /// would resume leading without the entries.
     fn answered_vote(&self, answered: cluster::Vote, own: Vote) -> Vote {
         let is_lost = answered.node == self.links.node.0 && answered.term > own.leader_id.term;
         vote_from_proto(cluster::Vote { committed: answered.committed && !is_lost, ..answered })
     }
 
-    /// How long a message of this size may take.
+    /// The timeout of a message of this size.
     fn limit(&self, octets: usize) -> Duration {
         let octets = u64::try_from(octets).unwrap_or(u64::MAX);
         self.links.patience + Duration::from_millis(octets.saturating_mul(1000) / SLOWEST)
     }
 }
 
-/// openraft waits a moment before it tries again.
+/// Maps an error to `Unreachable`, which makes openraft back off before it retries.
 fn unreachable<E: std::error::Error>(error: &LinkError) -> RaftRpcError<E> {
     tracing::debug!(%error, "a Raft message was not answered");
     RPCError::Unreachable(Unreachable::new(&AnyError::error(error.to_string())))

@@ -1,7 +1,7 @@
-//! The replicated state as openraft sees its state machine.
+//! openraft's state machine over the replicated state.
 //!
-//! The state is in memory; on disk are snapshots of it, and the log behind them. After a start the
-//! state is that of the snapshot, and openraft applies what was committed since.
+//! The state lives in memory; the disk holds a snapshot and the log after it. At start-up the
+//! snapshot is loaded, and openraft applies the entries committed since.
 
 use std::io::Cursor;
 use std::sync::Arc;
@@ -19,16 +19,14 @@ use crate::store::{Snapshot, Store, StoreError};
 use crate::types::convert::{Entry, LogId, Malformed, MembershipAt};
 use crate::types::{Applied, Payload, Peer, TypeConfig, codec};
 
-/// The state after the entry with an index.
+/// The state after applying the log up to `index`.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct StateAt {
     /// The last entry that was applied; 0 before the first.
     pub index: u64,
-    /// The state.
     pub state: Arc<Replicated>,
 }
 
-/// The state machine of one member.
 #[derive(Debug)]
 pub struct StateMachine {
     store: Store,
@@ -37,7 +35,7 @@ pub struct StateMachine {
     places: watch::Sender<StateAt>,
 }
 
-/// What a snapshot would hold.
+/// The contents of a snapshot, not yet encoded.
 #[derive(Clone, Debug, Default)]
 struct View {
     state: Arc<Replicated>,
@@ -45,7 +43,7 @@ struct View {
     membership: MembershipAt,
 }
 
-/// Makes snapshots of the state as it was when the builder was asked for.
+/// Builds snapshots of the state as it was when the builder was created.
 #[derive(Debug)]
 pub struct Builder {
     store: Store,
@@ -53,10 +51,10 @@ pub struct Builder {
 }
 
 impl StateMachine {
-    /// The state of the newest snapshot in a store.
+    /// Loads the state from the store's newest snapshot.
     ///
     /// # Errors
-    /// The snapshot says something that cannot be, or the store has failed.
+    /// The snapshot is malformed, or the store has failed.
     pub fn new(store: Store) -> Result<Self, StoreError> {
         let now = match store.snapshot()? {
             Some(snapshot) => View::of(&snapshot.data, snapshot.last, &snapshot.membership)
@@ -67,12 +65,12 @@ impl StateMachine {
         Ok(Self { states: watch::Sender::new(Arc::clone(&now.state)), places, store, now })
     }
 
-    /// The state, each time it may have changed.
+    /// Subscribes to the state, updated whenever it may have changed.
     pub fn follow(&self) -> watch::Receiver<Arc<Replicated>> {
         self.states.subscribe()
     }
 
-    /// The state and its place in the log, each time entries were applied.
+    /// Subscribes to the state and its index, updated whenever entries are applied.
     pub fn follow_places(&self) -> watch::Receiver<StateAt> {
         self.places.subscribe()
     }
@@ -120,7 +118,7 @@ impl View {
 
     fn snapshot(&self) -> Snapshot {
         let data = codec::encode_state(&self.state).encode_to_vec();
-        // The same place means the same state, on every member.
+        // The log id is a valid snapshot id: it implies the same state on every member.
         let id = self.applied.map_or_else(|| "empty".to_owned(), |id| id.to_string());
         Snapshot { id, last: self.applied, membership: self.membership.clone(), data }
     }
@@ -163,7 +161,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         I::IntoIter: OptionalSend,
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
-        // The only voter of a cluster commits what it has appended, flushed or not.
+        // A sole voter commits entries as soon as they are appended, even before they are flushed.
         self.store.flushed(&entries).await.map_err(|why| StorageIOError::write_logs(&why))?;
         let answers: Vec<_> = entries.into_iter().map(|entry| self.now.apply(entry)).collect();
         self.publish(answers.iter().any(|applied| applied.answer.is_some()));
@@ -186,7 +184,7 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         snapshot: Box<Cursor<Vec<u8>>>,
     ) -> Result<(), StorageError<u64>> {
         if meta.last_log_id < self.now.applied {
-            // A state never goes back: what the snapshot has is part of it already.
+            // The state already includes this snapshot, and must never move backwards.
             return Ok(());
         }
         let signature = || Some(meta.signature());

@@ -1,4 +1,4 @@
-//! openraft's own tests of a store, on ours; and what it does not ask of a state machine.
+//! openraft's storage test suite, and state machine tests that it lacks.
 
 use std::path::Path;
 use std::sync::Arc;
@@ -109,7 +109,7 @@ async fn the_state_is_told_when_it_changed_and_survives_in_a_snapshot() {
     assert_eq!(again.applied_state().await.unwrap().0, snapshot.meta.last_log_id);
     again.apply([begin(3)]).await.unwrap();
 
-    // Another member gets it from the leader, and has it on disk when it says so.
+    // A follower installs the snapshot, which is on disk when the call returns.
     let other = SimDisk::new();
     let mut follower = StateMachine::new(open(&other)).unwrap();
     follower.install_snapshot(&snapshot.meta, snapshot.snapshot.clone()).await.unwrap();
@@ -119,7 +119,7 @@ async fn the_state_is_told_when_it_changed_and_survives_in_a_snapshot() {
     let follower = StateMachine::new(open(&other)).unwrap();
     assert_eq!(*follower.follow().borrow(), state);
 
-    // The first one is further: it does not go back.
+    // A state machine that is ahead of the snapshot ignores it.
     again.install_snapshot(&snapshot.meta, snapshot.snapshot).await.unwrap();
     assert_eq!(again.follow_places().borrow().index, 3);
 }

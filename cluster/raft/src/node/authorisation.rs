@@ -1,5 +1,7 @@
-//! What a member may say to another one. That it is a member is known by then; hosts are many and not as
-//! well guarded as gateways: one of them must not be able to lead the others, or to make members.
+//! Authorises requests from authenticated members by their role.
+//!
+//! Hosts are numerous and less well protected than gateways, so a host must not be able to become
+//! leader or to admit members.
 
 use bridge_model::replicated::{Action, MemberRole, NodeId, RotationStep};
 use proto::cluster::peer_request::Message;
@@ -8,7 +10,7 @@ use proto::v1::ErrorReason;
 
 use super::shared::Shared;
 
-/// Whether this is said only by members that vote, or will.
+/// Whether only current or prospective voters may send this message.
 pub(super) fn is_of_voters(message: &Message) -> bool {
     matches!(
         message,
@@ -21,8 +23,8 @@ pub(super) fn is_of_voters(message: &Message) -> bool {
 }
 
 impl Shared {
-    /// Whether a member votes, or will. One that is not known here yet may: its admission may be in
-    /// what it sends.
+    /// Whether a member is a current or prospective voter. A member that is not known here yet
+    /// passes, because its admission may be among the entries that it sends.
     pub(super) fn may_vote(&self, from: NodeId) -> bool {
         let state = self.state();
         let role = state.members.get(from).map(|member| member.role);
@@ -33,10 +35,10 @@ impl Shared {
             || self.metrics().membership_config.membership().voter_ids().any(|id| id == from.0)
     }
 
-    /// Whether a member may have a command proposed.
+    /// Checks that a member may propose `action`.
     ///
     /// # Errors
-    /// Its role does not allow it, or nobody may say it for somebody else.
+    /// The member's role does not allow the action, or the action is on behalf of another member.
     pub(super) fn check_proposal(&self, from: NodeId, action: &Action) -> Result<(), Failure> {
         let state = self.state();
         let role = state.members.get(from).map(|member| member.role);
@@ -57,7 +59,7 @@ impl Shared {
 fn may_propose(from: NodeId, role: Option<MemberRole>, action: &Action) -> bool {
     match action {
         Action::Change(_) | Action::Confirm(_) | Action::Rollback { .. } => true,
-        // A timer runs on the leader.
+        // Only the leader's timer may expire a commit-confirmed change.
         Action::Revert { expired, .. } => !expired,
         Action::Begin(id) => *id == from,
         Action::Amend(member) => member.id == from,

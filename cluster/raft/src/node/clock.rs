@@ -12,14 +12,16 @@ use tokio::time::Instant;
 use super::propose::Attempt;
 use super::shared::Shared;
 
-/// A smaller lead is left for time to catch up with.
+/// A log clock that is less far ahead than this is left for the wall clock to catch up with.
 const MAX_LEAD: Duration = Duration::from_secs(60);
 
-/// The pause after a refusal. Asking members that are down for their version delays the operator's command.
+/// Delay before retrying after a refusal. Each attempt delays the operator's command while it waits
+/// for the version of members that are down.
 const RETRY: Duration = Duration::from_secs(10);
 
 impl Shared {
-    /// As the leader, before `action` is written. The action goes ahead even if this fails.
+    /// Rewinds the log clock if needed, on the leader, before `action` is written. A failure does
+    /// not block the action.
     pub(super) async fn rewind_clock_for(&self, action: &Action, deadline: Instant) {
         if !uses_time(action) || self.clock_lead().is_none() {
             return;
@@ -43,7 +45,7 @@ impl Shared {
         }
     }
 
-    /// How far the log is ahead of the wall clock, if that is too far.
+    /// How far the log clock is ahead of the wall clock, if that exceeds [`MAX_LEAD`].
     fn clock_lead(&self) -> Option<Duration> {
         let lead = Duration::from_millis(self.state().clock.0.saturating_sub((self.wall)().0));
         (lead > MAX_LEAD).then_some(lead)

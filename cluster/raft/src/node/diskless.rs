@@ -22,26 +22,25 @@ use crate::transport::{Callee, Lane, Transport};
 use crate::types::entry::{entry_from_proto, entry_to_proto};
 use crate::types::{Payload, codec};
 
-/// How long a member holds a request for entries that it does not have yet.
+/// How long a member holds a fetch request for entries that it does not have yet.
 const HOLD: Duration = Duration::from_secs(1);
-/// How long an answer may take. It may carry the whole state.
+/// Timeout of a call. The response may carry the whole state.
 const LIMIT: Duration = Duration::from_secs(10);
-/// The pause before a member that had nothing new is asked again.
+/// Delay before polling a member again that had nothing new.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// A member's access to the log without its store. It needs no running node.
+/// Access to the log without a store or a running node.
 #[derive(Debug)]
 pub struct Diskless {
-    /// This member.
     pub identity: Identity,
-    /// How it reaches the others.
     pub transport: Arc<dyn Transport>,
 }
 
 impl Diskless {
-    /// Waits for a committed state that is newer than `known`. `None` if there is nobody to ask.
+    /// Waits for a committed state newer than `known`. Returns `None` if there is no other gateway
+    /// or witness.
     pub async fn next(&self, known: &StateAt) -> Option<StateAt> {
-        // All are asked at once: any of them may be the one whose failure the next entry records.
+        // Poll all peers at once: any of them may be the one whose failure the next entry records.
         let polls = self.peers(known).map(|peer| async move {
             loop {
                 let request = peer_request::Message::Fetch(FetchRequest { after: known.index });
@@ -102,7 +101,7 @@ impl Diskless {
     }
 }
 
-/// `None` if the answer is malformed or has nothing new.
+/// Applies a fetch response to `known`. Returns `None` if it is malformed or has nothing new.
 fn advance(known: &StateAt, answer: FetchResponse) -> Option<StateAt> {
     if answer.state_index > known.index {
         let state = codec::decode_state(&cluster::State::decode(answer.state).ok()?).ok()?;
@@ -119,7 +118,7 @@ fn advance(known: &StateAt, answer: FetchResponse) -> Option<StateAt> {
 }
 
 impl Shared {
-    /// Answers [`Diskless::next`].
+    /// Serves the fetch requests of [`Diskless::next`].
     pub(super) async fn fetch(&self, after: u64) -> Result<FetchResponse, StoreError> {
         let first = after.saturating_add(1);
         // A member that has refused a leader cannot tell whether its history is the cluster's.

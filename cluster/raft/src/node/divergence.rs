@@ -1,8 +1,10 @@
-//! Refuses leaders whose log contradicts this member's, and decides when this member is the odd one out.
+//! Refuses leaders whose log contradicts this member's, and decides whether this member has
+//! diverged.
 //!
-//! Both sides of a split history refuse each other. The side with a majority elects a leader of its own, so only
-//! the other side stays without one, and reports that it has diverged. The exception is a disk from a time when its
-//! member was the only voter: that member elects itself, and learns of the real leader from those who refuse it.
+//! Both sides of a split history refuse each other. The side with a majority elects its own leader,
+//! so only the minority stays leaderless and reports the divergence. The exception is a disk from a
+//! time when its member was the only voter: that member elects itself, and learns of the real
+//! leader from the members that refuse it.
 
 use std::collections::BTreeMap;
 
@@ -15,8 +17,8 @@ use crate::store::LeaderLog;
 /// The leaders that this member has refused.
 #[derive(Debug, Default)]
 pub(super) struct Refusals {
-    /// The refused term of each leader, and an index at which its log differs. Its other messages in that term may
-    /// look harmless.
+    /// The refused term of each leader, and an index at which its log differs. Remembered because
+    /// the leader's other messages in that term may not reveal the difference.
     terms: BTreeMap<NodeId, (u64, u64)>,
     /// The first refusal since this member last agreed with a leader.
     unresolved: Option<Refusal>,
@@ -30,10 +32,10 @@ struct Refusal {
 }
 
 impl Shared {
-    /// Checks a leader's message before openraft sees it.
+    /// Checks a leader's message against the local log before openraft sees it.
     ///
     /// # Errors
-    /// Why the leader is refused.
+    /// The reason for refusing the leader.
     pub(super) fn check_history(&self, log: &LeaderLog) -> Result<(), String> {
         let (leader, term) = (NodeId(log.vote.leader_id.node_id), log.vote.leader_id.term);
         let mut refusals = self.refusals.lock();
@@ -50,14 +52,14 @@ impl Shared {
         Err(format!("the logs have diverged at or before entry {index}"))
     }
 
-    /// A leader's log is known to equal this member's up to `index`.
+    /// Records that a leader's log equals this member's up to `index`.
     pub(super) fn note_agreement(&self, index: u64) {
         if index >= self.applied() {
             self.refusals.lock().unresolved = None;
         }
     }
 
-    /// This member has refused a leader, and has agreed with none since.
+    /// Whether this member has refused a leader and has agreed with none since.
     pub(super) fn has_refused_leader(&self) -> bool {
         self.refusals.lock().unresolved.is_some()
     }
@@ -66,7 +68,8 @@ impl Shared {
         self.metrics().membership_config.membership().voter_ids().count()
     }
 
-    /// The cause and the remedy, once the members with this log have had time to elect a leader and have not.
+    /// The cause and remedy of a divergence. Reported only after the members that share this log
+    /// have had time to elect a leader and have failed to.
     pub(super) fn divergence(&self) -> Option<String> {
         if self.contact.check_rival(self.voter_count()) {
             return Some(

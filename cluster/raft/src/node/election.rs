@@ -1,5 +1,7 @@
-//! When to stand for election: after no leader was heard of for a random time, and only if a majority
-//! says that it would vote. A member that was cut off comes back without disturbing anyone.
+//! The election timer, with pre-vote.
+//!
+//! A voter starts an election after a random time without a leader, and only if a majority grants
+//! its pre-vote. A member that returns from a partition therefore does not depose the leader.
 
 use std::collections::BTreeSet;
 use std::sync::Arc;
@@ -18,10 +20,10 @@ use super::shared::{Metrics, Shared, is_quorum};
 use crate::transport::Lane;
 use crate::types::convert::log_id_to_proto;
 
-/// How many times the wait before an election is doubled at most.
+/// Maximum number of times that the election timeout is doubled.
 const LONGEST_DOUBLED: u32 = 3;
 
-/// Stands for election whenever that is due, until the node stops.
+/// Runs the election timer until the node stops.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut rng = StdRng::seed_from_u64(shared.seed ^ shared.node.0.rotate_left(32));
     let mut tries = 0;
@@ -39,7 +41,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 tries = 0;
             }
             Standing::Alone => {
-                // A standalone host gets here at every start, which is no news.
+                // A standalone host takes this path at every start, so the election is not logged.
                 stand(&shared).await;
                 shared.settle(shared.timing.election_min).await;
             }
@@ -62,13 +64,13 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// Whether this member may stand.
+/// Whether this member may start an election.
 enum Standing {
-    /// It leads, does not vote, or could not store its vote.
+    /// The member is the leader, is not a voter, or could not store its vote.
     No,
-    /// It is the only voter: nobody else must be asked.
+    /// The member is the only voter and needs no pre-vote.
     Alone,
-    /// When no leader is heard of.
+    /// The member may start one after the election timeout.
     IfUnled,
 }
 
@@ -88,9 +90,8 @@ fn standing(shared: &Shared, metrics: &Metrics) -> Standing {
     if voters.len() == 1 { Standing::Alone } else { Standing::IfUnled }
 }
 
-/// How long no leader may be heard of before the next try. It is longer after each one that has led to
-/// nothing: on hosts that are short of time for everything, an election takes longer than usual, and
-/// the next candidate must not void it.
+/// Draws the next election timeout, doubled for each failed election. Elections take longer on
+/// overloaded hosts, and the next candidate must not interrupt one that is in progress.
 fn draw(shared: &Shared, rng: &mut StdRng, tries: u32) -> Duration {
     let (min, max) = (shared.timing.election_min, shared.timing.election_max);
     rng.random_range(min..=max.max(min)) * (1 << tries.min(LONGEST_DOUBLED)) + shared.slack()
@@ -100,7 +101,7 @@ fn is_led_since(shared: &Shared, moment: Instant) -> bool {
     shared.contact.last_leader().is_some_and(|at| at >= moment)
 }
 
-/// Stands for election now.
+/// Starts an election without a pre-vote.
 pub(super) async fn elect(shared: &Shared) {
     tracing::info!(node = %shared.node, "standing for election");
     stand(shared).await;
@@ -112,7 +113,7 @@ async fn stand(shared: &Shared) {
     }
 }
 
-/// Asks every voter whether it would vote for this member.
+/// Sends a pre-vote request to every other voter, and returns whether a quorum grants it.
 async fn would_win(shared: &Shared, metrics: &Metrics) -> bool {
     let membership = metrics.membership_config.membership();
     let sets = membership.get_joint_config();

@@ -1,4 +1,4 @@
-//! Keeps entries out of the log that some member could not receive, which would block all later ones.
+//! Rejects entries too large for some member to receive, which would block all later entries.
 
 use std::time::Duration;
 
@@ -10,10 +10,10 @@ use proto::v1::ErrorReason;
 use super::shared::Shared;
 use crate::transport::ENTRY_BYTES;
 
-/// What release 0.1.0 receives, less room for the message around the entry.
+/// The largest message that release 0.1.0 accepts, minus room for the envelope.
 const V1_ENTRY_BYTES: usize = 15 << 20;
 
-/// How fast an entry is replicated, stored and applied at the least.
+/// The lowest assumed rate at which an entry is replicated, stored and applied.
 const BYTES_PER_SECOND: usize = 1 << 20;
 
 /// The encoded size of a command; 0 for those that are always small.
@@ -30,14 +30,14 @@ impl EntrySize {
         })
     }
 
-    /// How much longer than a small one it may take.
+    /// The time to add to the request timeout for an entry of this size.
     pub(super) const fn extra_time(self) -> Duration {
         Duration::from_secs((self.0 / BYTES_PER_SECOND) as u64)
     }
 }
 
 impl Shared {
-    /// Whether every member can receive an entry of this size.
+    /// Checks that every member can receive an entry of this size.
     pub(super) async fn check_entry_size(
         &self,
         EntrySize(bytes): EntrySize,

@@ -1,4 +1,5 @@
-//! Answers other members: who may say what, and what consensus or the state has to say to it.
+//! Handles requests from other members: authorises the sender, then dispatches to openraft or the
+//! state machine.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -24,7 +25,6 @@ use crate::store::LeaderLog;
 use crate::transport::Handler;
 use crate::types::convert::{Malformed, log_id_from_proto, log_id_to_proto, vote_to_proto};
 
-/// Answers for a node.
 #[derive(Debug)]
 pub(super) struct PeerHandler {
     shared: Arc<Shared>,
@@ -64,7 +64,7 @@ impl PeerHandler {
         Self { shared }
     }
 
-    /// Whether the message is for this member, and of one.
+    /// Checks that the request is addressed to this member and comes from an authorised one.
     fn admit(&self, request: &PeerRequest) -> Result<(), PeerError> {
         let shared = &self.shared;
         if shared.is_stopping() {
@@ -78,8 +78,8 @@ impl PeerHandler {
         let from = NodeId(request.from);
         let state = shared.state();
         let is_expelled = state.members.expelled().any(|id| id == from);
-        // A number is the index of the entry that admitted the member: one that is not applied here
-        // may well be there.
+        // A member's id is the index of the entry that admitted it, so an id beyond the applied
+        // index may be valid.
         let is_stranger = state.members.iter().next().is_some()
             && state.members.get(from).is_none()
             && from.0 <= shared.applied();
@@ -97,7 +97,7 @@ impl PeerHandler {
             return Err(error(Reason::WrongSender, format!("{from} does not vote")));
         }
         shared.contact.heard(from);
-        // openraft waits for the disk, and would queue these without bound.
+        // openraft blocks on the disk, and would queue consensus messages without bound.
         if request.message.as_ref().is_some_and(authorisation::is_of_voters)
             && shared.is_disk_hung()
         {
@@ -166,14 +166,15 @@ impl PeerHandler {
         Ok(Said::Append(response))
     }
 
-    /// Refuses a leader with another history, and names the one that a majority of several voters follows.
+    /// The error for a leader whose log has diverged. It names the current leader if a majority of
+    /// several voters follows that one.
     fn refusal(&self, from: u64, why: &str) -> PeerError {
         let has_majority = self.is_content() && self.shared.voter_count() > 1;
         let leader = self.shared.metrics().current_leader.filter(|id| has_majority && *id != from);
         PeerError { leader: leader.unwrap_or_default(), ..stopped(&why) }
     }
 
-    /// This member hears a leader, or leads and is heard.
+    /// Whether this member has recently heard from a leader, or is a leader with a quorum.
     fn is_content(&self) -> bool {
         let shared = &self.shared;
         let metrics = shared.metrics();
@@ -203,7 +204,8 @@ impl PeerHandler {
     }
 
     fn pre_vote(&self, request: &cluster::PreVoteRequest) -> Said {
-        // A stale term is no reason to refuse: the candidate learns the newer one when it stands.
+        // A stale term is no reason to refuse: the candidate learns the newer term in the real
+        // election.
         let last = request.last.map(log_id_from_proto);
         let own = self.shared.raft.data_metrics().borrow().last_log;
         let granted = last >= own && !self.is_content();
@@ -239,7 +241,8 @@ impl PeerHandler {
         Ok(Said::Snapshot(response))
     }
 
-    /// Pieces come in order: memory is for octets that came, not for offsets that are claimed.
+    /// Returns the offset to resume from if this chunk would leave a gap. Requiring chunks in order
+    /// bounds memory by the bytes received, not by the offset that the sender claims.
     fn gap(&self, id: &str, offset: u64, data: &[u8]) -> Option<u64> {
         let mut incoming = self.shared.incoming.lock();
         if incoming.id != id {

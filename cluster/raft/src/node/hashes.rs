@@ -1,4 +1,4 @@
-//! Whether all members have the same state.
+//! Collects a hash of each member's state, to check that all are equal.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -17,7 +17,7 @@ use super::shared::Shared;
 use crate::transport::Lane;
 use crate::types::codec::encode_state;
 
-/// How often it is tried while the state goes on changing.
+/// Maximum number of attempts to catch all members at the same index while the state changes.
 const ATTEMPTS: usize = 5;
 
 impl Shared {
@@ -72,7 +72,7 @@ impl Shared {
         join_all(asked).await.into_iter().collect()
     }
 
-    /// The digest of the own state at `index` or later.
+    /// The hash of the local state at `index` or later.
     pub(super) async fn own_hash(
         &self,
         index: u64,
@@ -81,7 +81,7 @@ impl Shared {
         if !self.applied_at(index, Instant::now() + limit).await {
             return Err(format!("it has not reached index {index} yet"));
         }
-        // It is as large as the state: one at a time, and not on a thread that answers others.
+        // The encoding is as large as the state, so run one at a time, off the async threads.
         let busy = || "it is busy with other hash requests".to_owned();
         let turn = tokio::time::timeout(limit, Arc::clone(&self.encoding).lock_owned()).await;
         let turn = turn.map_err(|_| busy())?;

@@ -1,5 +1,7 @@
-//! What a leader does by the clock: heartbeats, and doubt. A leader that no majority has acknowledged for a
-//! while falls silent, so that those who hear it but are not heard by it may elect another.
+//! The leader's periodic work: heartbeats and the quorum check.
+//!
+//! A leader that has lost its quorum mutes itself, so that followers that still receive its
+//! heartbeats but cannot reply may elect another.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -13,12 +15,12 @@ use super::shared::{Metrics, Shared, is_quorum};
 use crate::transport::Lane;
 use crate::types::convert::vote_to_proto;
 
-/// More learners than this get only one heartbeat in [`LEARNER_STRIDE`]: they start no elections, and their
-/// heartbeats would be most of a leader's work.
+/// With more learners than this, learners get only one heartbeat in [`LEARNER_STRIDE`]. They start
+/// no elections, and their heartbeats would be most of the leader's work.
 const FEW_LEARNERS: usize = 16;
 const LEARNER_STRIDE: u64 = 5;
 
-/// Beats and doubts, until the node stops.
+/// Sends heartbeats and checks the quorum until the node stops.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut silent_until: Option<Instant> = None;
     let mut heard_at = Instant::now();
@@ -60,7 +62,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
         }
         silent_until = match silent_until {
             Some(until) if Instant::now() < until => Some(until),
-            // It tries again for as long as it may doubt: others may have nobody better.
+            // Resume heartbeats for one quorum timeout: the others may have no better candidate.
             Some(_) => {
                 heard_at = Instant::now();
                 None
@@ -91,7 +93,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
     }
 }
 
-/// openraft's own heartbeat goes to all members or to none.
+/// Sends a heartbeat to the voters only. openraft's own heartbeat always goes to all members.
 fn beat_voters(shared: &Shared, metrics: &Metrics, beats: &mut JoinSet<()>) {
     while beats.try_join_next().is_some() {}
     let voters = metrics.membership_config.membership().voter_ids().map(NodeId);

@@ -1,11 +1,12 @@
-//! One member of a cluster: consensus, and what goes with it.
+//! The Raft node of one cluster member.
 //!
-//! The node answers its peers ([`Handler`]), takes commands from wherever
-//! they come and brings them to the leader, stands for election when it is sure to be wanted, keeps the
-//! set of voters as the members' roles demand, and ends trials whose time is over.
+//! The node serves its peers ([`Handler`]), forwards commands to the leader, runs elections, keeps
+//! the set of voters in line with the members' roles, and rolls back commit-confirmed changes that
+//! expire.
 //!
-//! openraft orders, stores and replicates; what it would decide by its own clock is decided here: when to
-//! stand for election (`election`), when a leader gives up (`lead`), who votes (`reconcile`).
+//! openraft orders, stores and replicates entries. Its timers are off, and this module decides when
+//! to start an election (`election`), when a leader gives up (`lead`) and which members vote
+//! (`reconcile`).
 
 mod authorisation;
 mod clock;
@@ -48,22 +49,23 @@ pub use crate::adapter::state_machine::StateAt;
 use crate::store::{Store, StoreError};
 use crate::transport::{Handler, Transport};
 
-/// What the disk lacks, in words, if it has so little space left that only commands of the reserve are taken. It may block.
+/// Describes the shortage if the disk is so full that only commands allowed to use the reserve are
+/// accepted. May block.
 pub type NearlyFull = Arc<dyn Fn() -> Option<String> + Send + Sync>;
 
 /// Reads the wall clock.
 pub type Wall = Arc<dyn Fn() -> WallTime + Send + Sync>;
 
-/// How long things take.
+/// A node's intervals and timeouts.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
-    /// Between two heartbeats of a leader.
+    /// Interval between a leader's heartbeats.
     pub heartbeat: Duration,
-    /// A follower stands for election after it heard nothing for a random time from this ...
+    /// Lower bound of the random election timeout.
     pub election_min: Duration,
-    /// ... to this.
+    /// Upper bound of the random election timeout.
     pub election_max: Duration,
-    /// How long a request waits for a leader, and for its answer.
+    /// Request timeout: how long a request waits for a leader and its response.
     pub patience: Duration,
     /// Log entries between two snapshots.
     pub snapshot_after: u64,
@@ -81,23 +83,20 @@ impl Default for Timing {
     }
 }
 
-/// What a node is made of.
+/// The arguments of [`Node::start`].
 pub struct NodeOptions {
-    /// Its store. If it is empty, it is made that of `identity`.
+    /// An empty store is initialised with `identity`.
     pub store: Store,
-    /// Who it is: as in the store if that is not empty.
+    /// Used only if the store is empty. Otherwise the stored identity applies.
     pub identity: crate::store::Identity,
-    /// The first member of a new cluster, if the store is empty and nobody else will bring entries.
+    /// The first member of a new cluster. Set only if the store is empty and no leader will
+    /// replicate to it.
     pub found: Option<Member>,
-    /// How it reaches others.
     pub transport: Arc<dyn Transport>,
-    /// The wall clock.
     pub wall: Wall,
-    /// What the disk lacks, if it is nearly full.
     pub nearly_full: NearlyFull,
-    /// Where its random numbers begin.
+    /// Seed of the random election timeouts.
     pub seed: u64,
-    /// How long things take.
     pub timing: Timing,
 }
 
@@ -110,65 +109,61 @@ impl fmt::Debug for NodeOptions {
 /// The node cannot start.
 #[derive(Debug, thiserror::Error)]
 pub enum StartError {
-    /// Its store cannot be used.
     #[error(transparent)]
     Store(#[from] StoreError),
-    /// Consensus does not start.
+    /// openraft failed to start.
     #[error("the cluster node cannot start: {0}")]
     Raft(String),
 }
 
-/// How a node is.
+/// A point-in-time view of a node.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct NodeStatus {
-    /// Its number.
     pub node: NodeId,
-    /// Raft term.
     pub term: u64,
-    /// Who leads, as far as it knows.
+    /// The leader, as far as this node knows.
     pub leader: Option<NodeId>,
-    /// Who votes.
     pub voters: BTreeSet<NodeId>,
-    /// Its newest entry.
+    /// Index of the newest log entry.
     pub last_index: u64,
-    /// Its newest applied entry.
+    /// Index of the newest applied entry.
     pub applied_index: u64,
-    /// The oldest entry that it still has.
+    /// Index of the oldest entry that has not been purged.
     pub first_index: u64,
     /// On a leader: the newest entry that each follower is known to have.
     pub matched: BTreeMap<NodeId, u64>,
-    /// When it last heard from each member.
+    /// Time since the last message from each member.
     pub last_heard: BTreeMap<NodeId, Duration>,
-    /// For how long it has known of no leader.
+    /// Time since this node last knew of a leader; `None` while it knows one.
     pub leaderless: Option<Duration>,
-    /// The time left to confirm the change on trial.
+    /// Time left to confirm the pending commit-confirmed change.
     pub trial_left: Option<Duration>,
-    /// Why it has stopped, if it has.
+    /// The reason why the node has stopped, if it has.
     pub stopped: Option<String>,
 }
 
 /// SHA-256 of the state of each member, or why it did not answer.
 pub type Hashes = BTreeMap<NodeId, Result<[u8; 32], String>>;
 
-/// A running member. A clone is another handle to the same one.
+/// A running member. Clones refer to the same node.
 #[derive(Clone, Debug)]
 pub struct Node {
     shared: Arc<Shared>,
 }
 
-/// What became of a proposal.
+/// The result of a committed proposal.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Proposed {
     /// The index of the command.
     pub index: u64,
-    /// What the state machine said. Never a refusal: that is a [`Failure`].
+    /// The state machine's answer. Never a refusal, which is returned as a [`Failure`].
     pub answer: Answer,
-    /// Who committed it.
+    /// The leader that committed the command.
     pub leader: NodeId,
 }
 
 impl Node {
-    /// Starts it.
+    /// Starts the node and its background tasks.
     ///
     /// # Errors
     /// The store cannot be used.
@@ -177,22 +172,22 @@ impl Node {
         Box::pin(async { Ok(Self { shared: start::start(options).await? }) })
     }
 
-    /// What answers its peers.
+    /// The handler for requests from other members.
     pub fn handler(&self) -> Arc<dyn Handler> {
         Arc::new(PeerHandler::new(Arc::clone(&self.shared)))
     }
 
-    /// The state that it has applied.
+    /// The applied state.
     pub fn state(&self) -> Arc<Replicated> {
         self.shared.state()
     }
 
-    /// The state, each time it has changed.
+    /// Subscribes to changes of the state.
     pub fn follow(&self) -> watch::Receiver<Arc<Replicated>> {
         self.shared.state.clone()
     }
 
-    /// The state and its index, each time entries were applied.
+    /// Subscribes to the state and its index, updated whenever entries are applied.
     pub fn follow_places(&self) -> watch::Receiver<StateAt> {
         self.shared.places.clone()
     }
@@ -207,11 +202,11 @@ impl Node {
         self.shared.divergence()
     }
 
-    /// Brings a command to the leader and waits until it is applied there, and here.
+    /// Sends a command to the leader and waits until both the leader and this node have applied it.
     ///
     /// # Errors
-    /// A refusal of the state machine as the API says it; `NO_LEADER`, `STORE_UNAVAILABLE`,
-    /// `STORAGE_FULL`: nothing was changed; `OUTCOME_UNKNOWN`: repeat it with the same request id.
+    /// A refusal by the state machine, as an API error. After `NO_LEADER`, `STORE_UNAVAILABLE` or
+    /// `STORAGE_FULL` nothing was changed. After `OUTCOME_UNKNOWN`, retry with the same request id.
     pub async fn propose(
         &self,
         action: Action,
@@ -221,7 +216,7 @@ impl Node {
         self.shared.propose(action, author, request).await
     }
 
-    /// The state with everything that was acknowledged before the call (a linearizable read).
+    /// A linearizable read: the state includes every write acknowledged before the call.
     ///
     /// # Errors
     /// `NO_LEADER`, `STORE_UNAVAILABLE`.
@@ -229,12 +224,11 @@ impl Node {
         self.shared.read().await
     }
 
-    /// The token that admitted a member, as long as the log goes back to its admission.
+    /// The token that admitted a member, unless its admission has been purged from the log.
     pub fn admitted_by(&self, member: NodeId) -> Option<TokenDigest> {
         self.shared.admission(member).map(|admission| admission.token)
     }
 
-    /// How it is.
     pub fn status(&self) -> NodeStatus {
         self.shared.status()
     }
@@ -244,7 +238,7 @@ impl Node {
         self.shared.raft.metrics().borrow().last_applied.map_or(0, |id| id.index)
     }
 
-    /// Hands the leadership to `to`, or to the voter that is furthest; returns who leads.
+    /// Transfers the leadership to `to`, or to the most up-to-date voter. Returns the new leader.
     ///
     /// # Errors
     /// `NOT_A_VOTER`, `NO_LEADER`, `MEMBER_UNREACHABLE`.
@@ -260,7 +254,7 @@ impl Node {
         self.shared.hashes().await
     }
 
-    /// Stops it; what was acknowledged is on disk.
+    /// Stops the node. Acknowledged entries are already on disk.
     pub async fn stop(self) {
         self.shared.stop().await;
     }

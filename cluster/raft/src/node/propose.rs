@@ -1,4 +1,4 @@
-//! The way of a command: to the leader, once, and back with what became of it.
+//! Proposals: forwards a command to the leader, applies it at most once, and returns the outcome.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -19,14 +19,14 @@ use crate::adapter::network::LinkError;
 use crate::transport::{CallError, Lane};
 use crate::types::{Applied, Payload};
 
-/// What became of one attempt.
+/// The outcome of one attempt to propose a command.
 #[derive(Debug)]
 pub(super) enum Attempt {
-    /// It is applied, or refused.
+    /// The command was applied or refused.
     Answered(Result<(u64, Answer), Failure>),
-    /// It was certainly not taken: it may be tried elsewhere, or again.
+    /// The command was certainly not appended, so a retry is safe.
     NotTaken,
-    /// Nobody knows.
+    /// The command may or may not have been committed.
     Lost,
 }
 
@@ -55,11 +55,11 @@ impl Shared {
             match (attempt, leader) {
                 (Attempt::Answered(answer), Some(leader)) => {
                     let (index, answer) = answer?;
-                    // It is committed whether or not this member catches up in time.
+                    // The command is committed whether or not this member catches up in time.
                     self.applied_at(index, deadline).await;
                     return Ok(Proposed { index, answer, leader });
                 }
-                // A repetition is harmless only if the state machine can tell that it is one.
+                // A retry is safe only if the state machine can deduplicate it by request id.
                 (Attempt::Lost, _) if command.request.is_none() => return Err(unknown()),
                 (Attempt::Lost, _) => lost = true,
                 _ => {}
@@ -71,13 +71,14 @@ impl Shared {
         }
     }
 
-    /// Takes a command as the leader. Its time is that of this member, whatever it says.
+    /// Appends a command on the leader, replacing its timestamp with the leader's clock.
     pub(super) async fn write(&self, command: Command, deadline: Instant) -> Attempt {
         self.rewind_clock_for(&command.action, deadline).await;
         self.write_not_before(Command { at: WallTime(0), ..command }, deadline).await
     }
 
-    /// The same for a command of this member's own, which is not earlier than it says.
+    /// Like [`Self::write`], for the leader's own commands: `command.at` is a lower bound of the
+    /// timestamp.
     pub(super) async fn write_not_before(
         &self,
         mut command: Command,
@@ -99,7 +100,7 @@ impl Shared {
             Ok(guard) => guard,
             Err(attempt) => return attempt,
         };
-        // A member that forwarded it waits that much longer too.
+        // A member that forwarded the command extends its deadline by the same amount.
         let deadline = deadline + EntrySize::of(&command).extra_time();
         let written = self.raft.client_write(Payload(Arc::new(command)));
         match tokio::time::timeout_at(deadline, written).await {
@@ -109,9 +110,9 @@ impl Shared {
                 }
                 Applied { answer: None, .. } => Attempt::Lost,
             },
-            // Not in time; or openraft says that it does not lead. It says so before it appends an entry, and
-            // also after it was overwritten here by another leader's: then a third one may have it still,
-            // and commit it.
+            // A timeout, or openraft reports that it is not the leader. It reports that before
+            // appending, but also when another leader has overwritten the entry here. A third
+            // member may then still have the entry and commit it.
             Ok(Err(RaftError::APIError(ClientWriteError::ForwardToLeader(_)))) | Err(_) => {
                 Attempt::Lost
             }
@@ -122,11 +123,11 @@ impl Shared {
         }
     }
 
-    /// Nothing is changed while this leader's disk has so little room.
+    /// The error for a change that is refused because the leader's disk is nearly full.
     fn disk_full(&self, shortage: &str) -> Failure {
         let state = self.state();
         let name = state.members.get(self.node).map(|member| member.name.as_str());
-        // Where nobody else could lead, there is one thing to do.
+        // Suggest a transfer only if there is another voter.
         let elsewhere = match self.metrics().membership_config.membership().voter_ids().count() {
             0 | 1 => "",
             _ => ", or make another member the leader (sluice cluster transfer-leader)",
@@ -143,8 +144,8 @@ impl Shared {
         let Some(callee) = self.callee(leader, Lane::Control) else { return Attempt::NotTaken };
         let mut limit = deadline.saturating_duration_since(Instant::now());
         if command.request.is_some() {
-            // It may be repeated: better soon, to a new leader. But a leader that asks a silent member for its
-            // log version must have time to say so.
+            // The command can be retried, so give up early and try a new leader. Still leave the
+            // leader time to report that a member did not answer its log version request.
             let election = self.doubt() + Duration::from_millis(500);
             limit = limit.min(election + EntrySize::of(command).extra_time());
         }
@@ -164,7 +165,8 @@ impl Shared {
                     None => Attempt::Lost,
                 }
             }
-            // A leader of an older release cannot read the command, so it cannot say why either.
+            // A leader of an older release cannot decode the command, so it cannot explain the
+            // refusal.
             Err(LinkError::Peer { error, .. })
                 if error.reason() == peer_error::Reason::Malformed
                     && command.action.log_version() > self.state().log_version =>
@@ -190,7 +192,7 @@ impl Shared {
     }
 }
 
-/// The answer, or the refusal as the API says it.
+/// Converts a refusal by the state machine into an API error.
 fn accepted(answer: Answer) -> Result<Answer, Failure> {
     match answer {
         Answer::Refused(refusal) => Err(Failure::from(&refusal)),
@@ -198,8 +200,8 @@ fn accepted(answer: Answer) -> Result<Answer, Failure> {
     }
 }
 
-/// Commands that make the state grow. The others use the disk's reserve: fail-over needs them, or an operator does
-/// to deal with the full disk.
+/// Whether the action grows the state. Other actions may use the disk's reserve, because fail-over
+/// needs them, or an operator does to deal with the full disk.
 fn needs_free_space(action: &Action) -> bool {
     matches!(
         action,
@@ -213,7 +215,7 @@ fn needs_free_space(action: &Action) -> bool {
     )
 }
 
-/// It may or may not have been done.
+/// The error for a command that may or may not have been committed.
 pub(super) fn unknown() -> Failure {
     let message = "no answer came in time: the change may or may not have been made: check which \
         members answer (`sluice cluster status`), then read the site, or repeat the request with \

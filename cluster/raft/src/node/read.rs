@@ -1,4 +1,4 @@
-//! Reads that see everything that was acknowledged before them.
+//! Linearizable reads, by Raft's read index.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ impl Shared {
         Err(self.unusable().unwrap_or_else(|| self.no_leader()))
     }
 
-    /// An index that covers everything that was acknowledged before the call.
+    /// An index that covers every write acknowledged before the call.
     pub(super) async fn read_index(&self, deadline: Instant) -> Result<u64, Failure> {
         loop {
             if let Some(failure) = self.unusable() {
@@ -52,7 +52,7 @@ impl Shared {
         }
     }
 
-    /// As the leader: asks a majority whether it still leads.
+    /// The read index on the leader, after a majority has confirmed its leadership.
     pub(super) async fn own_read_index(&self, deadline: Instant) -> Option<u64> {
         if !self.leads() {
             return None;

@@ -1,5 +1,5 @@
-//! Who is a learner, who votes, and how each is reached: the leader brings consensus in line with the
-//! members that the state knows, one step at a time.
+//! Reconciles the Raft membership (voters, learners and addresses) with the members in the
+//! replicated state. The leader does this one step at a time.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
@@ -12,44 +12,42 @@ use tokio::time::Instant;
 use super::shared::{Metrics, Shared};
 use crate::types::Peer;
 
-/// Who is at most this many entries behind may vote.
+/// A learner may become a voter when it is at most this many entries behind.
 const LAG: u64 = 64;
 
-/// The longest pause after a step that failed.
+/// Maximum backoff after a failed step.
 const LONGEST_PAUSE: Duration = Duration::from_secs(5);
 
-/// What to do next.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
-    /// A change of the membership.
     Change(ChangeMembers<u64, Peer>),
-    /// This leader is not to vote: another one must lead.
+    /// The leader is about to lose its vote, and must first transfer the leadership to this member.
     Leave(NodeId),
 }
 
-/// What is known of the others.
+/// The input of [`next_step`].
 #[derive(Debug)]
 pub(super) struct View<'a> {
-    /// This leader.
     pub(super) leader: NodeId,
-    /// Who should be there.
+    /// The desired members, from the replicated state.
     pub(super) members: &'a Members,
-    /// Who votes: one set, or two while that changes.
+    /// The current voters: one set, or two during a joint configuration.
     pub(super) voters: &'a [BTreeSet<u64>],
-    /// Who is there.
+    /// The current voters and learners.
     pub(super) nodes: BTreeMap<u64, Peer>,
-    /// Who has (almost) the whole log and answers.
+    /// The members that respond and are at most [`LAG`] entries behind.
     pub(super) ready: BTreeSet<NodeId>,
 }
 
-/// Reconciles whenever something changed, until the node stops.
+/// Reconciles after each change of the members and periodically, until the node stops.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut state = shared.state.clone();
     let mut members = Members::default();
     let mut pause = shared.timing.election_min;
     loop {
         let look = tokio::time::sleep(pause);
-        // A step takes a look at every member, which a change of the site must not cost.
+        // Wake only when the members change: a step visits every member, which is too costly for
+        // each change of the site.
         let changed = async { state.wait_for(|state| state.members != members).await.map(drop) };
         tokio::select! {
             () = look => {}
@@ -101,22 +99,22 @@ fn peer_of(member: &Member) -> Peer {
     Peer { address: member.address.clone(), name: member.name.to_string() }
 }
 
-/// The next step towards what the members demand.
+/// The next step towards the desired membership, if any.
 pub(super) fn next_step(view: &View<'_>) -> Option<Step> {
     let members: BTreeMap<u64, &Member> =
         view.members.iter().map(|member| (member.id.0, member)).collect();
-    // The first entry of the cluster is not there yet.
+    // The founding entry has not been applied yet.
     if members.is_empty() {
         return None;
     }
     for (id, member) in &members {
         let peer = peer_of(member);
-        // An address that became unknown is no better one.
+        // Never replace a known address with an empty one.
         if view.nodes.get(id).is_some_and(|known| *known != peer) && !peer.address.is_empty() {
             return Some(Step::Change(ChangeMembers::SetNodes([(*id, peer)].into())));
         }
     }
-    // All at once: each step sends the whole list to every member.
+    // Add all new members in one step, because each step sends the whole list to every member.
     let new = members.iter().filter(|(id, _)| !view.nodes.contains_key(id));
     let new: BTreeMap<u64, Peer> = new.map(|(id, member)| (*id, peer_of(member))).collect();
     if !new.is_empty() {
@@ -144,7 +142,8 @@ fn next_voters(view: &View<'_>) -> Option<Step> {
     }
     let waits = wanted.iter().any(|id| !current.contains(id) && !view.ready.contains(id));
     let target = if waits {
-        // Who is not ready can wait, but who is gone must not go on voting.
+        // Promoting a member that is not ready can wait, but a removed member must lose its vote
+        // now.
         let stays =
             |member: &&Member| current.contains(&member.id) || view.ready.contains(&member.id);
         let present = Members::new(view.members.iter().filter(stays).cloned(), []);
@@ -161,7 +160,7 @@ fn next_voters(view: &View<'_>) -> Option<Step> {
         return None;
     }
     if !target.contains(&view.leader) {
-        // A leader that is not to vote hands over to one that stays; that one removes it.
+        // A leader that loses its vote transfers to a remaining voter, which then demotes it.
         let successor = target.iter().find(|id| current.contains(id) && view.ready.contains(id));
         return successor.copied().map(Step::Leave);
     }
@@ -169,7 +168,7 @@ fn next_voters(view: &View<'_>) -> Option<Step> {
     Some(Step::Change(ChangeMembers::ReplaceAllVoters(target)))
 }
 
-/// A change for the log, with members by their numbers.
+/// Describes a change for a log message, with members by id.
 fn in_words(change: &ChangeMembers<u64, Peer>) -> String {
     let (what, ids): (&str, Vec<&u64>) = match change {
         ChangeMembers::AddNodes(nodes) => ("add", nodes.keys().collect()),

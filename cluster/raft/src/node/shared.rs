@@ -1,4 +1,4 @@
-//! What the parts of a node have in common.
+//! State shared by a node's tasks and request handlers.
 
 use std::collections::BTreeSet;
 use std::fmt;
@@ -26,75 +26,63 @@ use crate::store::Store;
 use crate::transport::{Callee, Lane};
 use crate::types::{Payload, Peer, TypeConfig};
 
-/// What openraft says of itself.
 pub(super) type Metrics = RaftMetrics<u64, Peer>;
 
-/// Everything that a node is.
 pub(super) struct Shared {
-    /// This member.
     pub(super) node: NodeId,
-    /// Consensus.
     pub(super) raft: Raft<TypeConfig>,
-    /// The store, kept open as long as the node is.
+    /// Kept open for the lifetime of the node.
     pub(super) store: Store,
-    /// What is applied.
+    /// The applied state.
     pub(super) state: watch::Receiver<Arc<Replicated>>,
-    /// What is applied, and up to where.
+    /// The applied state with its log index.
     pub(super) places: watch::Receiver<StateAt>,
-    /// How others are reached.
     pub(super) links: Arc<Links>,
-    /// Who was heard of.
     pub(super) contact: Arc<Contact>,
-    /// The wall clock.
     pub(super) wall: Wall,
-    /// What the disk lacks, if it is nearly full.
     pub(super) nearly_full: NearlyFull,
-    /// How long things take.
     pub(super) timing: Timing,
-    /// Where its random numbers begin.
+    /// Seed of the random election timeouts.
     pub(super) seed: u64,
-    /// When it was started.
     pub(super) started: Instant,
-    /// It hands over the leadership and takes no commands.
+    /// Set during a leadership transfer, while commands are rejected.
     pub(super) handing_over: AtomicBool,
-    /// One transfer at a time.
+    /// Allows one leadership transfer at a time.
     pub(super) transfers: tokio::sync::Mutex<()>,
     /// Held while a member is admitted or the log version is raised: each depends on the other.
     pub(super) version_change: tokio::sync::Mutex<()>,
     /// Held while the whole state is encoded for another member.
     pub(super) encoding: Arc<tokio::sync::Mutex<()>>,
-    /// The membership should be looked at.
+    /// Wakes the task that reconciles the membership.
     pub(super) reconcile: Notify,
-    /// It is being stopped.
     pub(super) stopping: watch::Sender<bool>,
-    /// What runs beside.
+    /// The background tasks.
     pub(super) tasks: Mutex<JoinSet<()>>,
-    /// Since when it leads, as the driver of leaders has seen it.
+    /// Start of this node's leadership, as observed by the `lead` task.
     pub(super) leading_since: Mutex<Option<Instant>>,
     /// The last moment at which a leader was known.
     pub(super) led_until: Mutex<Instant>,
-    /// The revision on trial, and when its time is over.
+    /// The revision that awaits confirmation, and its deadline.
     pub(super) trial_end: Mutex<Option<(Revision, Instant)>>,
     /// Held while the clock of the log is set back; the earliest time for the next attempt.
     pub(super) next_rewind: tokio::sync::Mutex<Instant>,
-    /// How much of the newest snapshot has come in.
+    /// Progress of the snapshot being received.
     pub(super) incoming: Mutex<Incoming>,
     /// Leaders whose log contradicts this one.
     pub(super) refusals: Mutex<Refusals>,
 }
 
-/// What a member presented when it joined.
+/// The token and the supported log version that a member presented when it joined.
 pub(super) struct Admission {
     pub(super) token: TokenDigest,
     pub(super) supported: LogVersion,
 }
 
-/// A snapshot that comes in.
+/// A partly received snapshot.
 #[derive(Debug, Default)]
 pub(super) struct Incoming {
-    /// Its name.
     pub(super) id: String,
-    /// How many octets, without a gap.
+    /// Bytes received without a gap.
     pub(super) octets: u64,
 }
 
@@ -126,24 +114,24 @@ impl Shared {
         *self.stopping.borrow()
     }
 
-    /// Why it no longer works, if it does not.
+    /// The error that stopped openraft, if any.
     pub(super) fn fatal(&self) -> Option<String> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
         metrics.running_state.as_ref().err().map(ToString::to_string)
     }
 
-    /// A write has taken longer than any request waits.
+    /// Whether the current write has taken longer than the request timeout.
     pub(super) fn is_disk_hung(&self) -> bool {
         self.store.write_age() > self.timing.patience
     }
 
-    /// The newest index that is applied here.
+    /// The index of the last entry applied on this node.
     pub(super) fn applied(&self) -> u64 {
         self.places.borrow().index
     }
 
-    /// How a member was admitted: its number is the index of the command that did it.
+    /// Looks up a member's admission. A member's id is the index of the command that admitted it.
     pub(super) fn admission(&self, member: NodeId) -> Option<Admission> {
         if member.0 > self.applied() {
             return None;
@@ -157,30 +145,32 @@ impl Shared {
         }
     }
 
-    /// How long a leader may go without a majority before nobody should rely on it.
+    /// How long a leader may go without a quorum before it counts as lost.
     pub(super) fn doubt(&self) -> Duration {
         self.timing.election_max * 2 + self.slack()
     }
 
-    /// How much longer a silent leader is borne where slow fail-over timers say that members stall. Less than half
-    /// of a request's patience, so that a request still outlasts an election.
+    /// Extra time granted to a silent leader when slow fail-over timers indicate that members
+    /// stall. Capped below half the request timeout, so that a request still outlasts an election.
     pub(super) fn slack(&self) -> Duration {
         let timers = self.state.borrow().topology.failover_timers();
         failover::Timing::of(timers).slack.min(self.timing.patience * 2 / 5)
     }
 
-    /// It leads, and a majority has said so lately.
+    /// Whether this node is the leader, is not muted, and has a quorum.
     pub(super) fn leads(&self) -> bool {
         let metrics = self.metrics();
         metrics.state == ServerState::Leader && !self.is_muted() && self.has_quorum(&metrics)
     }
 
-    /// It gives up its leadership, or doubts it.
+    /// Whether this leader has stopped sending, because of a transfer, a lost quorum or a hung
+    /// disk.
     pub(super) fn is_muted(&self) -> bool {
         self.links.muted.load(Ordering::Relaxed)
     }
 
-    /// A majority of voters has acknowledged this leader lately, or had no time to.
+    /// Whether a majority of voters has acknowledged this leader recently. True for a leader that
+    /// has only just been elected.
     pub(super) fn has_quorum(&self, metrics: &Metrics) -> bool {
         let since = *self.leading_since.lock();
         if since.is_none_or(|since| since.elapsed() < self.doubt()) {
@@ -191,7 +181,7 @@ impl Shared {
         is_quorum(metrics.membership_config.membership().get_joint_config(), &followers)
     }
 
-    /// Who leads, as far as is known and fresh enough to rely on.
+    /// The current leader, unless the last sign of it is too old to rely on.
     pub(super) fn leader(&self) -> Option<NodeId> {
         let metrics = self.metrics();
         if metrics.running_state.is_err() {
@@ -205,7 +195,7 @@ impl Shared {
         self.contact.is_led(self.doubt()).then_some(leader)
     }
 
-    /// How to reach a member.
+    /// A member's address from the replicated state, or else from the Raft membership.
     pub(super) fn callee(&self, node: NodeId, lane: Lane) -> Option<Callee> {
         let state = self.state();
         let known = state.members.get(node).map(|member| member.address.clone());
@@ -217,7 +207,6 @@ impl Shared {
         Some(Callee { node, address, lane })
     }
 
-    /// Sends a message to a member.
     pub(super) async fn call(
         &self,
         callee: &Callee,
@@ -227,7 +216,7 @@ impl Shared {
         self.links.call(callee, message, limit).await
     }
 
-    /// Waits until an index is applied here; false if that takes until `deadline`.
+    /// Waits until `index` is applied on this node. Returns false if `deadline` passes first.
     pub(super) async fn applied_at(&self, index: u64, deadline: Instant) -> bool {
         let mut places = self.places.clone();
         let mut metrics = self.raft.metrics();
@@ -239,17 +228,18 @@ impl Shared {
         }
     }
 
-    /// Waits for anything that could change who leads, at most for `span`.
+    /// Waits up to `span` for a change of role, vote, leader or membership.
     pub(super) async fn settle(&self, span: Duration) {
         let mut metrics = self.raft.server_metrics();
         metrics.mark_unchanged();
         if let Ok(Err(_)) = tokio::time::timeout(span, metrics.changed()).await {
-            // Consensus has ended: nothing changes any more, and whoever asks again must not spin.
+            // openraft has stopped and the channel is closed. Sleep, so that retrying callers do
+            // not spin.
             tokio::time::sleep(span).await;
         }
     }
 
-    /// Why nothing can be asked of this node, if that is so.
+    /// The error for all requests while this node is stopping, has diverged or has lost its store.
     pub(super) fn unusable(&self) -> Option<Failure> {
         if self.is_stopping() {
             return Some(Failure::new(ErrorReason::Stopping, "this member is stopping"));
@@ -265,7 +255,6 @@ impl Shared {
         Some(Failure::new(ErrorReason::StoreUnavailable, message))
     }
 
-    /// There is no leader.
     pub(super) fn no_leader(&self) -> Failure {
         let waited = self.timing.patience.as_secs_f32();
         let message = format!(
@@ -275,7 +264,7 @@ impl Shared {
         Failure::new(ErrorReason::NoLeader, message)
     }
 
-    /// Ends everything.
+    /// Stops the background tasks and openraft.
     pub(super) async fn stop(&self) {
         self.stopping.send_replace(true);
         let mut tasks = std::mem::take(&mut *self.tasks.lock());

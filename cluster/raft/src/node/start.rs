@@ -1,4 +1,4 @@
-//! How a node begins.
+//! Node start-up, and the bootstrap of a new cluster.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -20,14 +20,14 @@ use crate::adapter::network::{Links, Network};
 use crate::adapter::state_machine::StateMachine;
 use crate::types::Peer;
 
-/// No message of consensus takes longer; how long each one really may take is decided by its size
-/// (see `raft::network`).
+/// Upper bound on any consensus call. The actual timeout depends on the message size (see
+/// `adapter::network`).
 const LONGEST_CALL: Duration = Duration::from_secs(60);
 
-/// Octets of a snapshot in one message.
+/// Snapshot bytes per message.
 const SNAPSHOT_PIECE: u64 = 256 << 10;
 
-/// Entries that are sent at once.
+/// Maximum number of entries per append request.
 const ENTRIES_AT_ONCE: u64 = 300;
 
 #[allow(clippy::needless_pass_by_value, reason = "it is given to map_err")]
@@ -39,7 +39,7 @@ fn millis(span: Duration) -> u64 {
     u64::try_from(span.as_millis()).unwrap_or(u64::MAX)
 }
 
-/// openraft's own clock is used for its leases only: heartbeats and elections are the node's.
+/// openraft's timers serve only its leases. The node triggers heartbeats and elections itself.
 fn config(timing: &Timing, cluster: ClusterId) -> Config {
     let lease = millis(timing.election_min).max(2);
     Config {
@@ -47,7 +47,7 @@ fn config(timing: &Timing, cluster: ClusterId) -> Config {
         enable_elect: false,
         enable_heartbeat: false,
         heartbeat_interval: millis(LONGEST_CALL),
-        // How long a vote may take, and the lease of a leader.
+        // openraft uses these as the vote timeout and the leader lease.
         election_timeout_min: lease - 1,
         election_timeout_max: lease,
         install_snapshot_timeout: 10_000,
@@ -134,13 +134,14 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
     Ok(shared)
 }
 
-/// Makes the first entries of a cluster, as far as they are not there: a crash may have come between.
+/// Writes the first entries of a new cluster. Skips those that exist, because a crash may have
+/// interrupted an earlier attempt.
 async fn found_cluster(
     shared: &Shared,
     cluster: ClusterId,
     member: Member,
 ) -> Result<(), StartError> {
-    // With a state there is a founder, and nobody has to be asked.
+    // A state with members already has its founder, so no linearizable read is needed.
     if shared.state().members.iter().next().is_some() {
         return Ok(());
     }
@@ -154,7 +155,7 @@ async fn found_cluster(
     if voters != [shared.node.0] && !voters.is_empty() {
         return Ok(());
     }
-    // Whether the state has a founder is known when everything committed is applied.
+    // The founding command may be committed but not yet applied.
     shared.read().await.map_err(raft_error)?;
     if shared.state().members.iter().next().is_some() {
         return Ok(());

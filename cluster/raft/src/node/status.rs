@@ -1,4 +1,4 @@
-//! How a node is.
+//! Builds a [`NodeStatus`].
 
 use bridge_model::replicated::NodeId;
 use tokio::time::Instant;

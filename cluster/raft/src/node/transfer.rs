@@ -1,5 +1,7 @@
-//! Handing over the leadership, without losing a write: no new ones are taken, the successor catches
-//! up, the leader falls silent until nobody owes it anything, and the successor is told to stand.
+//! Leadership transfer without loss of writes.
+//!
+//! The leader rejects new writes, waits for the successor to catch up, stops its heartbeats until
+//! the voters' leader leases have expired, and then asks the successor to start an election.
 
 use std::sync::atomic::Ordering;
 use std::time::Duration;
@@ -18,7 +20,7 @@ use super::shared::Shared;
 use crate::transport::Lane;
 use crate::types::convert::log_id_to_proto;
 
-/// Undoes what a transfer has set, however it ends.
+/// Guard that clears the transfer's flags on every exit path.
 struct Handover<'a>(&'a Shared);
 
 impl<'a> Handover<'a> {
@@ -55,7 +57,8 @@ impl Shared {
                 None => None,
             };
             match answer {
-                // On a busy machine another one may stand before the successor does: that one is asked next.
+                // On a busy machine another voter may win before the successor. Retry with that
+                // leader.
                 Some(Ok(leader)) if !is_wanted(leader) => faster = Some(leader),
                 Some(answer) => return answer,
                 None => {}
@@ -67,7 +70,7 @@ impl Shared {
         }
     }
 
-    /// Asks the leader; `None`: it is not the leader any more.
+    /// Forwards the transfer request to `leader`. Returns `None` if that member no longer leads.
     async fn ask_to_hand_over(
         &self,
         leader: NodeId,
@@ -88,7 +91,7 @@ impl Shared {
         }
     }
 
-    /// Hands over as the leader; returns who leads then, be it another one than was wanted.
+    /// Runs the transfer on the leader. Returns the new leader, which may differ from `to`.
     pub(super) async fn hand_over(
         &self,
         to: Option<NodeId>,
@@ -107,13 +110,14 @@ impl Shared {
                 return Err(Failure::new(ErrorReason::MemberUnreachable, message));
             };
             handover.set_silent(true);
-            // Voters that heard of a leader lately vote for nobody.
+            // Voters reject all candidates for `election_min` after a heartbeat.
             tokio::time::sleep(self.timing.election_min + self.timing.heartbeat).await;
             let metrics = self.metrics();
             if metrics.state != ServerState::Leader || metrics.last_log_index == Some(last.index) {
                 break last;
             }
-            // A change of the voters has ended meanwhile. Without that entry the successor cannot win.
+            // A membership change has appended an entry meanwhile, which the successor needs to
+            // win.
             handover.set_silent(false);
         };
         let Some(callee) = self.callee(target, Lane::Control) else {
@@ -124,7 +128,7 @@ impl Shared {
         if let Err(error) = self.call(&callee, message, self.timing.election_max).await {
             tracing::warn!(%error, "could not notify the successor");
         }
-        // It is silent for at most as long as an election may take.
+        // Stay muted for no longer than an election may take.
         let until = deadline.min(Instant::now() + self.timing.election_max * 2);
         while self.metrics().state == ServerState::Leader && Instant::now() < until {
             self.settle(self.timing.heartbeat).await;
@@ -141,7 +145,8 @@ impl Shared {
         }
     }
 
-    /// Who should lead.
+    /// Returns `to` if it is a voter. Without `to`, picks the responsive voter with the longest
+    /// log.
     fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Failure> {
         let metrics = self.metrics();
         let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
@@ -164,7 +169,7 @@ impl Shared {
         })
     }
 
-    /// Waits until a member has the whole log; returns its end.
+    /// Waits until `target` has the whole log, and returns the last log id.
     async fn caught_up(&self, target: NodeId, deadline: Instant) -> Option<openraft::LogId<u64>> {
         let deadline = deadline.min(Instant::now() + self.timing.patience);
         let mut data = self.raft.data_metrics();
@@ -176,7 +181,8 @@ impl Shared {
         data.last_log
     }
 
-    /// What a leader that hands over asks of its successor.
+    /// The successor's side of a transfer: starts an election once the local log has reached
+    /// `last`.
     pub(super) async fn stand_at_once(&self, last: openraft::LogId<u64>) -> bool {
         let mut data = self.raft.data_metrics();
         let reached = data.wait_for(|data| data.last_log >= Some(last));

@@ -1,7 +1,8 @@
-//! Ends trials whose time is over: the leader proposes it, the state machine decides.
+//! Rolls back commit-confirmed changes that expire. The leader proposes the rollback, and the state
+//! machine decides.
 //!
-//! Each member converts the deadline to its monotonic clock when it first sees a trial, so that setting the wall
-//! clock neither shortens nor extends it.
+//! Each member converts the deadline to its monotonic clock when it first sees the change, so that
+//! setting the wall clock neither shortens nor extends the timeout.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,7 +13,7 @@ use tokio::time::Instant;
 use super::propose::Attempt;
 use super::shared::Shared;
 
-/// Watches trials, until the node stops.
+/// Watches for expired changes until the node stops.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut state = shared.state.clone();
     loop {
@@ -53,7 +54,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             }
         }
         let changed = tokio::time::timeout(shared.timing.election_min, state.changed()).await;
-        // Without consensus no state comes any more, and this would spin.
+        // After openraft has stopped, the channel is closed and the loop would spin.
         if shared.is_stopping() || matches!(changed, Ok(Err(_))) {
             return;
         }

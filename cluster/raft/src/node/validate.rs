@@ -1,5 +1,5 @@
-//! What members say, checked before consensus hears of it: openraft takes its messages for true, and a
-//! broken or hostile member must not be able to stop another one.
+//! Validates consensus messages before openraft sees them. openraft trusts its input, and a faulty
+//! or hostile member must not be able to stop another.
 
 use openraft::raft::{AppendEntriesRequest, InstallSnapshotRequest, VoteRequest};
 use openraft::{SnapshotMeta, StoredMembership};
@@ -11,10 +11,11 @@ use crate::types::convert::{
 };
 use crate::types::entry::{entry_from_proto, place_of_entry};
 
-/// A term may be this far ahead: whoever claims more would soon leave no terms to count with.
+/// Maximum distance of a received term ahead of the local one. Larger jumps could exhaust the term
+/// counter.
 const TERM_LEAP: u64 = 1_000_000;
 
-/// No snapshot is larger.
+/// Maximum size of a snapshot.
 const SNAPSHOT_OCTETS: u64 = 1 << 30;
 
 fn invalid(what: &'static str, why: impl Into<String>) -> Malformed {
@@ -43,7 +44,7 @@ fn vote(
     Ok(vote_from_proto(vote))
 }
 
-/// A place in the log of somebody who is in `vote`'s term.
+/// Validates a log id from a sender whose vote is `vote`.
 fn place(id: cluster::LogId, vote: &Vote) -> Result<LogId, Malformed> {
     if id.term > vote.leader_id.term {
         return Err(invalid("place", "its term is later than that of the sender"));
@@ -58,10 +59,11 @@ fn optional(id: Option<cluster::LogId>, vote: &Vote) -> Result<Option<LogId>, Ma
     id.map(|id| place(id, vote)).transpose()
 }
 
-/// A message of a leader with entries; `term` is the own one, and everything up to the index `applied` is here.
+/// Validates an append request. `term` is the local term, and `applied` the last applied index.
 ///
-/// What is here is left out. A new leader sends half its log to find out who has what: to read all that takes a busy
-/// host so long that the leader is given up again, and so on for each new one.
+/// Entries that are already applied are dropped without decoding. A new leader sends half its log
+/// to probe each follower, and a busy host would take so long to decode it that every new leader
+/// timed out in turn.
 pub fn append(
     request: cluster::AppendRequest,
     from: u64,
@@ -91,7 +93,7 @@ pub fn append(
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
-/// A message of a candidate.
+/// Validates a vote request.
 pub fn candidate(
     request: cluster::VoteRequest,
     from: u64,
@@ -102,7 +104,7 @@ pub fn candidate(
     Ok(VoteRequest { vote, last_log_id })
 }
 
-/// A piece of a snapshot.
+/// Validates a snapshot chunk.
 pub fn snapshot(
     request: cluster::SnapshotRequest,
     from: u64,

@@ -1,8 +1,8 @@
 //! Keeps commands out of the log that some member could not apply.
 //!
 //! A cluster stays at its log version until a command needs a newer one, so members can be
-//! downgraded up to that moment. Before the leader appends that first command it asks every member,
-//! because what they reported earlier may predate a downgrade.
+//! downgraded until then. Before the leader appends that command it queries every member, because
+//! an earlier report may predate a downgrade.
 
 use bridge_model::replicated::{
     Action, Answer, Command, Edit, LogVersion, Member, NodeId, Object, Presence, Replicated,
@@ -21,12 +21,13 @@ use super::shared::Shared;
 use crate::adapter::network::LinkError;
 use crate::transport::Lane;
 
-/// The most members that a refusal names.
+/// Maximum number of members named in a refusal.
 const NAMED: usize = 20;
 
 impl Shared {
-    /// As the leader: decides whether `command` may be appended. The guard, if there is one, must be
-    /// held until it is, so that no member is admitted between the survey and the first newer entry.
+    /// Decides on the leader whether `command` may be appended. The caller must hold the returned
+    /// guard until the append, so that no member is admitted between the version check and the
+    /// first newer entry.
     pub(super) async fn check_log_version(
         &self,
         command: &mut Command,
@@ -60,7 +61,7 @@ impl Shared {
             drop_default_timers(&mut command.action);
         }
         if command.action.log_version() > state.log_version {
-            // A command without effect would stay in the log too, and end the chance to downgrade.
+            // Even a command without effect would stay in the log and rule out a downgrade.
             let applied = self.applied();
             match (*state).clone().apply(applied + 1, command) {
                 Answer::Refused(refusal) => return Err(refused(Failure::from(&refusal))),
@@ -68,24 +69,25 @@ impl Shared {
                 _ => self.survey(needed).await.map_err(refused)?,
             }
         }
-        // Another leader may have admitted somebody meanwhile.
+        // Another leader may have admitted a member meanwhile.
         if self.metrics().current_term != term {
             return Err(Attempt::NotTaken);
         }
         Ok(Some(guard))
     }
 
-    /// Waits for entries whose proposer gave up, or that an earlier leader left.
+    /// Waits until the whole log is applied, including entries from an earlier leader or from a
+    /// proposer that timed out.
     async fn apply_whole_log(&self, deadline: Instant) -> bool {
         let Some(committed) = self.own_read_index(deadline).await else { return false };
         let last = self.metrics().last_log_index.unwrap_or(0);
         self.applied_at(last.max(committed), deadline).await
     }
 
-    /// Asks every member whether it supports `needed`.
+    /// Checks that every member supports `needed`.
     ///
     /// # Errors
-    /// `UPGRADE_REQUIRED`, naming those that do not, or do not answer.
+    /// `UPGRADE_REQUIRED`, naming the members that are too old or do not respond.
     pub(super) async fn survey(&self, needed: LogVersion) -> Result<(), Failure> {
         let state = self.state();
         let deadline = Instant::now() + self.doubt();
@@ -109,7 +111,8 @@ impl Shared {
         Err(upgrade_required(needed, &outdated, &silent))
     }
 
-    /// A host cannot answer between its admission and its first start, so its request counts.
+    /// A host cannot respond between its admission and its first start, so the version in its join
+    /// request counts.
     fn is_joining_with(&self, member: &Member, needed: LogVersion) -> bool {
         member.incarnation == 0
             && self.admission(member.id).is_some_and(|admission| admission.supported >= needed)
@@ -125,7 +128,7 @@ impl Shared {
                 Ok(peer_response::Message::Version(answer)) => {
                     return Some(LogVersion::from_wire(answer.log_version));
                 }
-                // Release 0.1.0 does not know the question.
+                // Release 0.1.0 does not know this request.
                 Err(LinkError::Peer { error, .. })
                     if error.reason() == peer_error::Reason::Malformed =>
                 {
@@ -153,7 +156,7 @@ fn drop_default_timers(action: &mut Action) {
     }
 }
 
-/// The reason is one that release 0.1.0 knows.
+/// Uses an error reason that release 0.1.0 can decode.
 fn too_old_to_join(host: &Member, supported: LogVersion, in_use: LogVersion) -> Failure {
     let message = format!(
         "the cluster uses log version {in_use}, and the release on {} supports only {supported}: \
@@ -163,8 +166,9 @@ fn too_old_to_join(host: &Member, supported: LogVersion, in_use: LogVersion) -> 
     Failure::new(ErrorReason::NotInThisRelease, message)
 }
 
-/// The host that `action` takes past what the heartbeats of release 0.1.0 carry, while a member may still run that.
-/// Returning to an earlier site is never refused for this: the cluster has run it before.
+/// The host, if any, for which `action` exceeds the capacity of release 0.1.0's heartbeats, while a
+/// member may still run that release. Rollbacks are exempt, because the cluster has run their site
+/// before.
 fn heartbeat_overflow(state: &Replicated, action: &Action) -> Option<Overflow> {
     if Format::of(state.log_version) != Format::V2 {
         return None;

@@ -1,4 +1,4 @@
-//! Compares what a leader says of its log with the stored one.
+//! Compares the log ids in a leader's message with the stored log.
 //!
 //! Raft guarantees that a leader has every committed entry, and that an id names one entry. Both fail once a voter
 //! has gone back to an older disk. openraft relies on them: it would panic, or splice the two histories.
@@ -12,7 +12,7 @@ use crate::types::Payload;
 use crate::types::convert::{LogId, Vote, log_id_from_proto, vote_from_proto};
 use crate::types::entry::place_of_entry;
 
-/// What one message reveals of the sender's log.
+/// The part of the sender's log that one message reveals.
 #[derive(Debug)]
 pub(crate) struct LeaderLog {
     pub(crate) vote: Vote,
@@ -47,7 +47,7 @@ impl LeaderLog {
 }
 
 impl Store {
-    /// An index at which the leader's log differs from this one in a way that Raft rules out.
+    /// An index at which the leader's log differs from the local one in a way that Raft rules out.
     pub(crate) fn contradiction(&self, leader: &LeaderLog) -> Option<u64> {
         let own = self.inner.memory.lock();
         // A deposed leader may have uncommitted entries where its successor has committed others.
@@ -66,7 +66,7 @@ impl Store {
 }
 
 impl Contents {
-    /// Whether no log can hold both `id` and the entries that are committed here.
+    /// Whether `id` cannot be in the same log as the locally committed entries.
     fn excludes(&self, id: LogId) -> bool {
         let stored = self.entries.get(&id.index).map(|kept| kept.entry.log_id);
         let stored = stored.filter(|_| self.committed.is_some_and(|last| id.index <= last.index));
@@ -78,7 +78,7 @@ impl Contents {
         })
     }
 
-    /// Whether an entry here has the same id and other content.
+    /// Whether a local entry has the same id but different content.
     fn has_twin(&self, id: LogId, time: Option<u64>) -> bool {
         self.entries.get(&id.index).is_some_and(|kept| kept.entry.log_id == id)
             && self.command_time(id) != time

@@ -1,9 +1,9 @@
-//! The tables of the file, and the transactions that change them.
+//! The store's redb tables and transactions.
 //!
-//! Every value is a record: CRC32C, then octets; the checksum covers the key too, so that a record in
-//! the wrong place is noticed. Every transaction is committed in two phases: the commit that the
-//! header names was complete on disk before it was named, so that one that does not verify is damage
-//! and never a write that was cut short.
+//! Every value is a record: a CRC32C followed by the payload. The checksum also covers the key,
+//! which detects misplaced records. Transactions use two-phase commit, so a commit is complete on
+//! disk before the header refers to it. A commit that fails verification is therefore corruption,
+//! never a torn write.
 
 use std::collections::BTreeMap;
 
@@ -19,14 +19,14 @@ use crate::types::convert::{
 use crate::types::entry::{entry_from_proto, entry_to_proto};
 use bridge_model::replicated::{ClusterId, NodeId};
 
-/// What this program writes.
+/// The version of the file format that this release writes.
 pub(super) const FORMAT: u32 = 1;
-/// Snapshots are stored in pieces of this many octets.
+/// Snapshots are stored in chunks of this many bytes.
 const PIECE: usize = 64 * 1024;
 
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
-/// 0: what the snapshot is of; from 1 on: its data.
+/// Key 0 holds the snapshot's metadata, and keys from 1 its data chunks.
 const SNAPSHOT: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("snapshot");
 
 const KEY_FORMAT: &str = "format";
@@ -38,43 +38,39 @@ const KEY_PURGED: &str = "purged";
 /// A snapshot of the state machine.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Snapshot {
-    /// Its name.
     pub(crate) id: String,
-    /// The last entry that it covers.
+    /// The last entry that the snapshot covers.
     pub(crate) last: Option<LogId>,
-    /// Who votes there.
     pub(crate) membership: MembershipAt,
-    /// The state, encoded.
+    /// The encoded state.
     pub(crate) data: Vec<u8>,
 }
 
-/// A change of what is on disk.
+/// One write operation.
 #[derive(Debug)]
 pub(super) enum Op {
-    /// Who this member is.
     Identity(Identity),
-    /// The vote.
     Vote(Vote),
-    /// Up to where the log is committed. That it is lost does no harm.
+    /// The commit index. Losing this write is harmless.
     Committed(Option<LogId>),
-    /// New entries: index and octets.
+    /// New entries, as index and encoded entry.
     Append(Vec<(u64, Vec<u8>)>),
-    /// All entries from this index on go.
+    /// Removes all entries from this index on.
     Truncate(u64),
-    /// All entries up to this one go.
+    /// Removes all entries up to and including this one.
     Purge(LogId),
-    /// A snapshot takes the place of the one before.
+    /// Replaces the stored snapshot.
     Snapshot(std::sync::Arc<Snapshot>),
 }
 
-/// An entry, and how long it is on disk.
+/// An entry and its encoded length.
 #[derive(Clone, Debug)]
 pub(super) struct Kept {
     pub(super) entry: Entry,
     pub(super) octets: usize,
 }
 
-/// All that is on disk.
+/// The decoded contents of the store.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Contents {
     pub(super) identity: Option<Identity>,
@@ -85,7 +81,6 @@ pub(super) struct Contents {
     pub(super) snapshot: Option<std::sync::Arc<Snapshot>>,
 }
 
-/// The octets of an entry.
 pub(super) fn encode_entry(entry: &Entry) -> Vec<u8> {
     entry_to_proto(entry).encode_to_vec()
 }
@@ -113,7 +108,7 @@ fn decode<M: Message + Default>(octets: &[u8], what: &str) -> Result<M, Damage> 
     M::decode(octets).map_err(|why| Damage::Found(format!("{what}: {why}")))
 }
 
-/// Applies all changes in one transaction, which is on disk when this returns.
+/// Applies all operations in one transaction, which is durable on return.
 pub(super) fn write(database: &Database, ops: &[Op]) -> Result<(), redb::Error> {
     let mut transaction = database.begin_write()?;
     transaction.set_two_phase_commit(true);
@@ -183,12 +178,12 @@ fn write_snapshot(
     Ok(())
 }
 
-/// Makes the tables of a new file.
+/// Creates the tables of a new file.
 pub(super) fn make(database: &Database) -> Result<(), redb::Error> {
     set_format(database, FORMAT)
 }
 
-/// Says which format the file has.
+/// Writes the file's format version.
 pub(super) fn set_format(database: &Database, format: u32) -> Result<(), redb::Error> {
     let mut transaction = database.begin_write()?;
     transaction.set_two_phase_commit(true);
@@ -203,12 +198,12 @@ pub(super) fn set_format(database: &Database, format: u32) -> Result<(), redb::E
     Ok(())
 }
 
-/// Whether the file has no tables: it was just made.
+/// Whether the file was just created and has no tables.
 pub(super) fn is_new(database: &Database) -> Result<bool, redb::Error> {
     Ok(database.begin_read()?.list_tables()?.next().is_none())
 }
 
-/// Reads and checks everything.
+/// Reads and verifies the whole store.
 pub(super) fn load(database: &Database) -> Result<Contents, Damage> {
     let transaction = database.begin_read().map_err(redb::Error::from)?;
     let meta = transaction.open_table(META).map_err(redb::Error::from)?;
@@ -305,7 +300,7 @@ fn load_snapshot(transaction: &redb::ReadTransaction) -> Result<Option<Snapshot>
     }))
 }
 
-/// What holds between the parts.
+/// Checks that the log, the snapshot and the commit index are consistent.
 fn check(contents: &Contents) -> Result<(), Damage> {
     let last = contents.entries.last_key_value().map(|(_, kept)| kept.entry.log_id);
     let last = last.or(contents.purged);

@@ -1,4 +1,4 @@
-//! Failures in words, and the memory of the one after which nothing is written.
+//! Builds store errors, and latches the first write failure.
 
 use std::io;
 use std::path::Path;
@@ -11,19 +11,16 @@ use tokio::time::Instant;
 use super::StoreError;
 use crate::types::convert::Malformed;
 
-/// Why what is on disk cannot be used.
+/// The reason why the file's contents are unusable.
 #[derive(Debug)]
 pub(super) enum Damage {
-    /// A part is damaged.
+    /// A record is corrupt or missing.
     Found(String),
-    /// It was written by a newer program.
+    /// A newer release wrote the file.
     Newer {
-        /// Its version.
         found: u32,
-        /// What this program reads.
         known: u32,
     },
-    /// It cannot be read.
     Redb(redb::Error),
 }
 
@@ -42,12 +39,12 @@ impl From<redb::Error> for Damage {
     }
 }
 
-/// Makes errors that name the file. A clone shares the failure that is remembered.
+/// Builds errors that name the file. Clones share the latched failure.
 #[derive(Clone, Debug)]
 pub(crate) struct Faults {
     path: Arc<Path>,
     failed: Arc<Mutex<Option<StoreError>>>,
-    /// When the write in progress began.
+    /// Start of the write in progress.
     writing_since: Arc<Mutex<Option<Instant>>>,
 }
 
@@ -72,18 +69,18 @@ impl Faults {
         &self.path
     }
 
-    /// The failure after which nothing goes on.
+    /// Returns the latched failure, if any.
     pub(super) fn check(&self) -> Result<(), StoreError> {
         self.failed.lock().clone().map_or(Ok(()), Err)
     }
 
-    /// From now on nothing goes on.
+    /// Latches a write failure, so that all later operations fail.
     pub(super) fn remember(&self, step: &'static str, why: redb::Error) -> StoreError {
         let failure = self.of(step, why);
         self.failed.lock().get_or_insert(failure).clone()
     }
 
-    /// The same for a failure that is none of the disk.
+    /// Latches a failure that did not come from the disk.
     pub(super) fn give_up(&self, why: &StoreError) {
         self.failed.lock().get_or_insert_with(|| why.clone());
     }
@@ -104,7 +101,7 @@ impl Faults {
             io::ErrorKind::StorageFull | io::ErrorKind::QuotaExceeded => {
                 StoreError::Full { path: self.path.to_path_buf() }
             }
-            // What is read beyond the end, or makes no sense.
+            // A read past the end of the file, or invalid contents.
             io::ErrorKind::InvalidData | io::ErrorKind::UnexpectedEof => {
                 self.damaged(why.to_string())
             }
@@ -125,22 +122,20 @@ impl Faults {
         }
     }
 
-    /// A part that cannot be read.
+    /// The error for a record that cannot be decoded.
     pub(crate) fn of_malformed(&self, what: &str, why: Malformed) -> StoreError {
         self.of_damage(Damage::of_malformed(what, why))
     }
 
-    /// What it holds makes no sense.
     pub(super) fn damaged(&self, what: impl Into<String>) -> StoreError {
         StoreError::Damaged { path: self.path.to_path_buf(), what: what.into() }
     }
 
-    /// The store was closed meanwhile.
     pub(super) fn closed(&self) -> StoreError {
         self.io("write", "it was closed".to_owned())
     }
 
-    /// It was asked for something that would leave a hole.
+    /// The error for a call that would leave a gap in the log.
     pub(super) fn misuse(&self, step: &'static str, why: String) -> StoreError {
         self.io(step, why)
     }

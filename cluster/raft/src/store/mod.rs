@@ -1,16 +1,14 @@
-//! What must survive: the log, the vote, and the newest snapshot, in one redb file.
+//! The durable store: the log, the vote and the newest snapshot, in one redb file.
 //!
-//! Each record carries a CRC of its own, and the whole file is checked when it is opened. A torn tail
-//! that was never acknowledged is cut and reported; damage in what was acknowledged is refused, never
-//! skipped (see docs/ops/cluster.md, "A damaged store").
+//! Each record has its own CRC, and the whole file is verified on opening. A torn write that was
+//! never acknowledged is rolled back and reported. Corruption of acknowledged data is an error and
+//! is never skipped (see docs/ops/cluster.md, "A damaged store").
 
+//! Unpurged entries, the vote and the snapshot are also kept in memory. Memory may be ahead of the
+//! disk, but no write is acknowledged before it is durable. After a write failure every call
+//! returns that failure, because the contents of the file are unknown until it is reopened.
 //!
-//! What is read often is kept in memory too: every entry that is not purged, the vote, the snapshot.
-//! Memory may be ahead of the disk by what is on its way there; nobody is told that it is stored
-//! before it is. After a failure to write the store says nothing but that failure: what is on disk
-//! then is known when it is opened again.
-//!
-//! **Architecture invariant:** it knows how entries are stored, and not what they do.
+//! **Architecture invariant:** the store knows how entries are encoded, and not what they do.
 
 mod comparison;
 mod disk;
@@ -48,95 +46,66 @@ use sealed::Sealed;
 use unflushed::Unflushed;
 use writer::Writer;
 
-/// Pages of the file that are kept in memory, in octets.
+/// Size of redb's page cache.
 const CACHE_OCTETS: usize = 16 * 1024 * 1024;
-/// A reader gets about so many octets of entries at once, and at least one entry.
+/// Approximate size limit of one batch read. A batch has at least one entry.
 const READ_OCTETS: usize = 1024 * 1024;
 
-/// Who this member is: fixed when the store is made.
+/// The member that owns a store, fixed when the store is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Identity {
-    /// The cluster.
     pub cluster: ClusterId,
-    /// The member's number.
     pub node: NodeId,
 }
 
 /// Where blocking work runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Execution {
-    /// On a thread of the store's own, so that many appends share one flush and nobody waits.
+    /// On the store's own thread, so that appends share a flush and callers do not block.
     Thread,
-    /// At once, on the calling thread: the simulation must be repeatable.
+    /// On the calling thread, which keeps the simulation deterministic.
     Inline,
 }
 
 /// The store cannot be used.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum StoreError {
-    /// It is held by another process.
+    /// Another process holds the file lock.
     #[error("{path}: another process uses this store", path = path.display())]
-    Locked {
-        /// Its file.
-        path: PathBuf,
-    },
-    /// What it holds is damaged.
+    Locked { path: PathBuf },
+    /// The file is corrupt.
     #[error(
         "{path}: the store is damaged ({what}): remove this member from the cluster and join again \
          (`sluice cluster remove`, `sluice cluster join`); a standalone host starts from its site \
          file once this file is moved away",
         path = path.display()
     )]
-    Damaged {
-        /// Its file.
-        path: PathBuf,
-        /// What was found.
-        what: String,
-    },
-    /// It was written by a newer version.
+    Damaged { path: PathBuf, what: String },
+    /// A newer release wrote the file.
     #[error("{path}: the store has format {found}, this program reads up to {known}: use the newer program", path = path.display())]
-    Newer {
-        /// Its file.
-        path: PathBuf,
-        /// Found.
-        found: u32,
-        /// Known.
-        known: u32,
-    },
-    /// No space is left.
+    Newer { path: PathBuf, found: u32, known: u32 },
+    /// The file system is full.
     #[error("{path}: no space is left", path = path.display())]
-    Full {
-        /// Its file.
-        path: PathBuf,
-    },
-    /// It is that of another member.
+    Full { path: PathBuf },
+    /// The store belongs to another member.
     #[error(
         "{path}: the store belongs to member {actual_node} of cluster {actual_cluster}, not to \
          member {wanted_node} of cluster {wanted_cluster}: move it away, then join again",
         path = path.display(), actual_node = actual.node, actual_cluster = actual.cluster,
         wanted_node = wanted.node, wanted_cluster = wanted.cluster
     )]
-    Foreign {
-        /// Its file.
-        path: PathBuf,
-        /// Whose it is.
-        actual: Identity,
-        /// Whose it should be.
-        wanted: Identity,
-    },
-    /// The system refuses.
+    Foreign { path: PathBuf, actual: Identity, wanted: Identity },
+    /// Any other I/O error.
     #[error("{path}: cannot {step}: {why}", path = path.display())]
     Io {
-        /// Its file.
         path: PathBuf,
-        /// What was being done.
+        /// The operation that failed.
         step: &'static str,
-        /// Why it failed.
         why: String,
     },
 }
 
-/// An open store. A clone is another handle to the same one.
+/// An open store. Clones refer to the same store.
 #[derive(Clone)]
 pub struct Store {
     inner: Arc<Inner>,
@@ -157,10 +126,10 @@ impl fmt::Debug for Store {
 }
 
 impl Store {
-    /// Opens the store in a file, or makes an empty one.
+    /// Opens the store in a file, creating it if needed.
     ///
     /// # Errors
-    /// It is locked, damaged or too new, or the disk refuses.
+    /// The file is locked, damaged or too new, or I/O fails.
     pub fn open(path: &Path, execution: Execution) -> Result<Self, StoreError> {
         let faults = Faults::new(path);
         let is_new = !path.exists();
@@ -178,7 +147,7 @@ impl Store {
         Self::open_on(backend, path, execution)
     }
 
-    /// The same over any backend; `path` is for messages.
+    /// Opens the store on any backend. `path` is used only in messages.
     ///
     /// # Errors
     /// As [`Store::open`].
@@ -216,15 +185,15 @@ impl Store {
         })
     }
 
-    /// Who this member is; `None` in an empty store.
+    /// The store's owner; `None` in an empty store.
     pub fn identity(&self) -> Option<Identity> {
         self.inner.memory.lock().identity
     }
 
-    /// Makes an empty store that of a member. Waits until it is on disk.
+    /// Assigns an empty store to a member, and blocks until that is on disk.
     ///
     /// # Errors
-    /// It has another identity already, or the disk refuses.
+    /// The store has another identity, or I/O fails.
     pub fn set_identity(&self, identity: Identity) -> Result<(), StoreError> {
         if let Some(actual) = self.identity() {
             if actual == identity {
@@ -234,7 +203,7 @@ impl Store {
             return Err(StoreError::Foreign { path, actual, wanted: identity });
         }
         let (tell, told) = std::sync::mpsc::channel();
-        // Nobody listens only if this function has returned.
+        // The send fails only if this function has already returned.
         let done = Box::new(move |outcome| drop(tell.send(outcome)));
         self.inner.queue.put(Op::Identity(identity), Some(done));
         told.recv().unwrap_or_else(|_| Err(self.inner.faults.closed()))?;
@@ -242,12 +211,12 @@ impl Store {
         Ok(())
     }
 
-    /// What was cut off or put right when it was opened, for the log and `status`; empty if nothing.
+    /// The repairs made on opening, for the log and `status`.
     pub fn repairs(&self) -> &[String] {
         &self.inner.repairs
     }
 
-    /// The last failure to write, while it lasts: until the store is opened again.
+    /// The write failure, if any. It persists until the store is reopened.
     pub fn trouble(&self) -> Option<String> {
         self.inner.faults.check().err().map(|why| why.to_string())
     }
@@ -264,24 +233,23 @@ impl Store {
         self.inner.queue.writer.hang(hangs);
     }
 
-    /// The vote.
     pub(crate) fn vote(&self) -> Result<Option<Vote>, StoreError> {
         self.read(|memory| memory.vote)
     }
 
-    /// Saves the vote; it is on disk when this returns.
+    /// Saves the vote, which is on disk on return.
     pub(crate) async fn save_vote(&self, vote: Vote) -> Result<(), StoreError> {
         self.write(Op::Vote(vote)).await?;
         self.inner.memory.lock().vote = Some(vote);
         Ok(())
     }
 
-    /// Up to where the log is known to be committed.
+    /// The last entry known to be committed.
     pub(crate) fn committed(&self) -> Result<Option<LogId>, StoreError> {
         self.read(|memory| memory.committed)
     }
 
-    /// Remembers it; on disk soon.
+    /// Saves the commit index without waiting for the disk.
     pub(crate) fn save_committed(&self, committed: Option<LogId>) -> Result<(), StoreError> {
         self.read(|memory| memory.committed = committed)?;
         self.inner.queue.put(Op::Committed(committed), None);
@@ -293,7 +261,7 @@ impl Store {
         self.read(|memory| (memory.purged, memory.last()))
     }
 
-    /// Entries of a range, all that there are.
+    /// All stored entries in the range.
     pub(crate) fn entries(&self, range: impl RangeBounds<u64>) -> Result<Vec<Entry>, StoreError> {
         let start = match range.start_bound() {
             Bound::Included(&start) => start,
@@ -311,7 +279,7 @@ impl Store {
         })
     }
 
-    /// The first entries of a range, as many as go well in one message.
+    /// The first entries of a range, as many as fit in one message.
     pub(crate) fn some_entries(&self, start: u64, end: u64) -> Result<Vec<Entry>, StoreError> {
         self.read(|memory| {
             let mut octets = 0;
@@ -323,7 +291,7 @@ impl Store {
         })
     }
 
-    /// Appends entries; they can be read at once, and `done` hears when they are on disk.
+    /// Appends entries. They are readable at once, and `done` is called when they are on disk.
     pub(crate) fn append(
         &self,
         entries: impl IntoIterator<Item = Entry>,
@@ -341,7 +309,7 @@ impl Store {
         self.read(|memory| {
             let mut due = memory.last().map(|id| id.index.saturating_add(1));
             for (index, _) in &kept {
-                // What is there already may be said again; a hole may not come to be.
+                // Rewriting an existing entry is allowed, but leaving a gap is not.
                 if let Some(due) = due.filter(|due| index > due) {
                     let why = format!("entry {index} leaves a hole: entry {due} is due");
                     return Err(faults.misuse("append", why));
@@ -355,34 +323,36 @@ impl Store {
         Ok(())
     }
 
-    /// Appends entries without anybody waiting for them. Whoever acts on one has to await [`Self::flushed`].
+    /// Appends entries without a completion callback. Callers must await [`Self::flushed`] before
+    /// acting on them.
     pub(crate) fn append_ahead(&self, entries: Vec<Entry>) -> Result<(), StoreError> {
         let Some(first) = entries.first() else { return Ok(()) };
         let done = self.inner.unflushed.begin(first.log_id.index);
         self.append(entries, done.clone()).inspect_err(|why| done(Err(why.clone())))
     }
 
-    /// The oldest entry that is ahead of the disk.
+    /// The oldest entry from [`Self::append_ahead`] that is not on disk yet.
     pub(crate) fn first_unflushed(&self) -> Option<u64> {
         self.inner.unflushed.first()
     }
 
-    /// Waits until none of these entries is ahead of the disk.
+    /// Waits until these entries are on disk.
     pub(crate) async fn flushed(&self, entries: &[Entry]) -> Result<(), StoreError> {
         let Some(last) = entries.last() else { return Ok(()) };
         self.inner.unflushed.wait(last.log_id.index).await
     }
 
-    /// Takes entries away from `id` on. That this is lost does no harm: the entries that take their
-    /// place are stored after it.
+    /// Removes the entries from `id` on. Losing this write is harmless, because the replacing
+    /// entries are written after it.
     pub(crate) fn truncate(&self, id: LogId) -> Result<(), StoreError> {
         self.read(|memory| drop(memory.entries.split_off(&id.index)))?;
         self.inner.queue.put(Op::Truncate(id.index), None);
         Ok(())
     }
 
-    /// Takes entries away up to `id`. That this is lost does no harm: they are taken away later. Neither
-    /// does it that it comes before the snapshot that covers them: on disk it comes after it.
+    /// Removes the entries up to `id`. Losing this write is harmless, because a later purge repeats
+    /// it. The call may precede the snapshot that covers the entries: the queue writes the snapshot
+    /// first.
     pub(crate) fn purge(&self, id: LogId) -> Result<(), StoreError> {
         let leaves_hole = self.read(|memory| {
             let leaves_hole = memory.last().is_none_or(|last| last < id);
@@ -399,12 +369,12 @@ impl Store {
         self.read(|memory| memory.snapshot.clone())
     }
 
-    /// Stores a snapshot; it is on disk when this returns. One that is older than what is there, or on
-    /// its way there, is left out.
+    /// Stores a snapshot, which is on disk on return. A snapshot older than the stored or queued
+    /// one is ignored.
     pub(crate) async fn save_snapshot(&self, snapshot: Arc<Snapshot>) -> Result<(), StoreError> {
         self.inner.faults.check()?;
         let (tell, told) = oneshot::channel();
-        // Nobody listens only if the caller was cancelled.
+        // The send fails only if the caller was cancelled.
         let done = Box::new(move |outcome| drop(tell.send(outcome)));
         if !self.inner.queue.snapshot(&snapshot, done) {
             return Ok(());
@@ -417,13 +387,13 @@ impl Store {
         Ok(())
     }
 
-    /// The snapshot that a purge waits for does not come: neither does what waits behind the purge, and
-    /// what would come after it left a hole.
+    /// Fails the writes queued behind a purge whose snapshot will not arrive. Later appends fail
+    /// too, because they would leave a gap.
     pub(crate) fn give_up_waiting(&self, why: &StoreError) {
         self.inner.queue.give_up(&self.inner.faults, why);
     }
 
-    /// Does work that takes a while where nobody waits for it: not on a thread that answers others.
+    /// Runs slow work on tokio's blocking pool, or inline in the simulation.
     pub(crate) async fn aside<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
@@ -436,19 +406,18 @@ impl Store {
         }
     }
 
-    /// For messages.
     pub(crate) fn faults(&self) -> &Faults {
         &self.inner.faults
     }
 
     async fn write(&self, op: Op) -> Result<(), StoreError> {
         let (tell, told) = oneshot::channel();
-        // Nobody listens only if the caller was cancelled.
+        // The send fails only if the caller was cancelled.
         self.inner.queue.put(op, Some(Box::new(move |outcome| drop(tell.send(outcome)))));
         told.await.unwrap_or_else(|_| Err(self.inner.faults.closed()))
     }
 
-    /// Memory is worth something only while nothing has failed.
+    /// Accesses the in-memory copy, which is valid only while no write has failed.
     fn read<T>(&self, read: impl FnOnce(&mut Contents) -> T) -> Result<T, StoreError> {
         self.inner.faults.check()?;
         Ok(read(&mut self.inner.memory.lock()))
@@ -468,7 +437,7 @@ fn contents(database: &Database) -> Result<Contents, Damage> {
     disk::load(database)
 }
 
-/// That a file exists is on disk only when its folder is.
+/// A new file is durable only after its directory has been synced.
 fn sync_folder(path: &Path) -> std::io::Result<()> {
     let folder = path.parent().filter(|folder| !folder.as_os_str().is_empty());
     std::fs::File::open(folder.unwrap_or_else(|| Path::new(".")))?.sync_all()

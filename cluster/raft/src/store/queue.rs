@@ -1,9 +1,9 @@
-//! The order in which changes go to the writer: that of the calls, but for what relies on a snapshot.
+//! Orders writes: in call order, except for those that depend on a snapshot.
 //!
-//! openraft purges the log as soon as it has told the state machine to take a snapshot over, and the
-//! snapshot comes here only when it is decoded. Were the purge on disk first, a crash would leave a log
-//! without a beginning. So a purge waits for the snapshot that covers it, and if nothing is left of the
-//! log, what is appended after it waits too: a log with a hole is no better.
+//! openraft purges the log as soon as it has asked the state machine to install a snapshot, but the
+//! snapshot reaches the store only after decoding. If the purge were written first, a crash would
+//! leave a log whose start no snapshot covers. So a purge waits for its snapshot. If the purge
+//! empties the log, later appends wait too, because they would leave a gap.
 
 use std::collections::VecDeque;
 use std::fmt;
@@ -16,7 +16,7 @@ use super::writer::{Done, Writer};
 use super::{Execution, Faults, StoreError};
 use crate::types::convert::LogId;
 
-/// The writer, and what does not go to it yet.
+/// The writer, and the operations held back from it.
 #[derive(Debug)]
 pub(super) struct Queue {
     pub(super) writer: Writer,
@@ -25,12 +25,11 @@ pub(super) struct Queue {
 
 #[derive(Default)]
 struct Waiting {
-    /// The end of the newest snapshot that is on disk or on its way there.
+    /// The last log id of the newest snapshot that is stored or queued.
     snapshot: Option<LogId>,
-    /// A purge that no such snapshot covers, of a log that goes on behind it.
+    /// A purge that awaits its snapshot and leaves later entries in the log.
     purge: Option<LogId>,
-    /// A purge that no such snapshot covers and that leaves nothing of the log, and all changes of the
-    /// log after it.
+    /// A purge that awaits its snapshot and empties the log, followed by all later log operations.
     behind: VecDeque<(Op, Option<Done>)>,
 }
 
@@ -43,19 +42,18 @@ impl fmt::Debug for Waiting {
 }
 
 impl Queue {
-    /// `snapshot`: the end of the one that is on disk.
+    /// `snapshot` is the last log id of the stored snapshot.
     pub(super) fn new(writer: Writer, snapshot: Option<LogId>) -> Self {
         Self { writer, waiting: Mutex::new(Waiting { snapshot, ..Waiting::default() }) }
     }
 
-    /// Where blocking work runs.
     pub(super) fn execution(&self) -> Execution {
         self.writer.execution()
     }
 
-    /// Changes something that is neither a purge nor a snapshot.
+    /// Queues an operation other than a purge or a snapshot.
     pub(super) fn put(&self, op: Op, done: Option<Done>) {
-        // Held until it is handed on: the order is that of the calls.
+        // Hold the lock until the writer has the operation, to preserve call order.
         let mut waiting = self.waiting.lock();
         let is_of_log = matches!(op, Op::Append(_) | Op::Truncate(_) | Op::Committed(_));
         if is_of_log && !waiting.behind.is_empty() {
@@ -65,7 +63,7 @@ impl Queue {
         }
     }
 
-    /// Purges the log, when a snapshot covers what goes.
+    /// Purges the log once a snapshot covers the purged entries.
     pub(super) fn purge(&self, id: LogId, leaves_hole: bool) {
         let mut waiting = self.waiting.lock();
         let is_covered = Some(id) <= waiting.snapshot;
@@ -78,7 +76,8 @@ impl Queue {
         }
     }
 
-    /// Stores a snapshot, and then what has waited for it; false if it is older than another one.
+    /// Queues a snapshot and then the operations that waited for it. Returns false if a newer
+    /// snapshot exists.
     pub(super) fn snapshot(&self, snapshot: &Arc<Snapshot>, done: Done) -> bool {
         let mut waiting = self.waiting.lock();
         if snapshot.last < waiting.snapshot {
@@ -97,7 +96,7 @@ impl Queue {
         true
     }
 
-    /// What waits for a snapshot that does not come is not done.
+    /// Fails the operations that wait for a snapshot that will not arrive.
     pub(super) fn give_up(&self, faults: &Faults, why: &StoreError) {
         let mut waiting = self.waiting.lock();
         if waiting.behind.is_empty() {

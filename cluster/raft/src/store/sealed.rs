@@ -1,9 +1,9 @@
-//! A seal over the first sector of the file.
+//! Adds a checksum (the seal) to the file's header.
 //!
-//! Every page of a redb file hangs from checksums in its header, yet the header itself is only partly
-//! covered: a flipped bit in the octet that says which of two commits is the newest would silently go
-//! back one transaction. So the header gets a checksum of its own, in room that redb leaves unused.
-//! Header and seal are in one sector, which disks write as a whole.
+//! redb verifies every page through checksums rooted in its header, but the header itself is only
+//! partly covered: a flipped bit in the byte that selects the newer commit slot would silently undo
+//! a transaction. The seal covers the header and lies in space that redb leaves unused. Both are in
+//! the first sector, which disks write atomically.
 
 use std::fmt;
 use std::io;
@@ -13,29 +13,29 @@ use std::sync::Arc;
 use parking_lot::Mutex;
 use redb::{BackendError, StorageBackend};
 
-/// What disks write as a whole, in octets.
+/// The unit that disks write atomically, in bytes.
 pub(super) const SECTOR: usize = 512;
-/// How much of the first sector is redb's header.
+/// Length of redb's header.
 const HEADER: usize = 320;
-/// Where the seal is: CRC32C of the header, little-endian.
+/// Position of the seal: the header's CRC32C, little-endian.
 const SEAL: std::ops::Range<usize> = HEADER..HEADER + 4;
-/// The first octets of a redb file.
+/// Length of redb's magic number.
 const MAGIC: usize = 9;
-/// The octet with the flag that says which commit slot is the newest.
+/// Offset of the flag byte that selects the newer commit slot.
 const FLAGS: usize = 9;
-/// In [`FLAGS`].
+/// The bit in [`FLAGS`] that selects the second slot.
 const NEWEST_IS_SECOND: u8 = 1;
-/// Where each commit slot has the number of its transaction.
+/// Offset of the transaction id in each commit slot.
 const TRANSACTIONS: [usize; 2] = [168, 296];
-/// How much is read at once when a file is searched.
+/// Read size when scanning the file.
 const STRIDE: usize = 64 * 1024;
 
-/// What was found when the file was looked at first.
+/// The result of the first inspection of the file.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub(super) struct Findings {
-    /// Why the file cannot be used.
+    /// The reason why the file is unusable, if it is.
     pub(super) damage: Option<String>,
-    /// What was left over from a crash, and put right.
+    /// Repairs of the remains of a crash.
     pub(super) repairs: Vec<String>,
 }
 
@@ -45,12 +45,11 @@ struct Inspection {
     findings: Findings,
 }
 
-/// Hands out what was found, also while redb owns the backend.
+/// Gives access to the findings while redb owns the backend.
 #[derive(Clone, Debug, Default)]
 pub(super) struct Report(Arc<Mutex<Inspection>>);
 
 impl Report {
-    /// What was found.
     pub(super) fn findings(&self) -> Findings {
         self.0.lock().findings.clone()
     }
@@ -69,13 +68,13 @@ impl<B> fmt::Debug for Sealed<B> {
 }
 
 impl<B: StorageBackend> Sealed<B> {
-    /// Nothing is read before redb holds its lock and asks for something.
+    /// Reads nothing: the inspection waits for redb's first access, when redb holds the file lock.
     pub(super) fn new(inner: B) -> (Self, Report) {
         let report = Report::default();
         (Self { inner, report: report.clone() }, report)
     }
 
-    /// Looks at the file once; from then on says the same.
+    /// Inspects the file on the first call, and returns the cached result afterwards.
     fn inspect(&self) -> io::Result<()> {
         let mut inspection = self.report.0.lock();
         if !inspection.done {
@@ -99,7 +98,7 @@ impl<B: StorageBackend> Sealed<B> {
         }
         self.inner.read(0, &mut sector)?;
         if sector[..MAGIC].iter().all(|&octet| octet == 0) && self.is_blank_from(SECTOR, length)? {
-            // The crash came before the very first transaction: nothing can have been acknowledged.
+            // The crash preceded the first transaction, so nothing was acknowledged.
             self.inner.set_len(0)?;
             findings
                 .repairs

@@ -1,8 +1,7 @@
 //! A disk that can be crashed, filled and damaged, for tests and the simulation.
 //!
-//! It keeps what was written apart from what was synced. At a crash each write that was not synced is
-//! kept, lost, or torn into sectors of which some are kept, as a disk with a cache may do. Sectors of
-//! 512 octets are written as a whole or not at all.
+//! The disk tracks written and synced data separately. In a crash, each unsynced write is kept,
+//! lost or torn, as on a disk with a write cache. Sectors of 512 bytes are atomic.
 //!
 //! ```text
 //!   SimDisk (the drive) --attach()--> SimBackend (as one run of the program has it open)
@@ -19,13 +18,13 @@ use redb::StorageBackend;
 
 const SECTOR: u64 = super::sealed::SECTOR as u64;
 
-/// A simulated drive with one file. A clone is another handle to the same one.
+/// A simulated drive with one file. Clones refer to the same drive.
 #[derive(Clone, Default)]
 pub struct SimDisk {
     drive: Arc<Mutex<Drive>>,
 }
 
-/// The file as one run of the program has it open; see [`SimDisk::attach`].
+/// One process's handle to the file; see [`SimDisk::attach`].
 pub struct SimBackend {
     drive: Arc<Mutex<Drive>>,
     run: u64,
@@ -33,13 +32,13 @@ pub struct SimBackend {
 
 #[derive(Default)]
 struct Drive {
-    /// What reads see.
+    /// The contents that reads return.
     current: Vec<u8>,
-    /// What a crash cannot take away.
+    /// The contents that survive any crash.
     synced: Vec<u8>,
-    /// What happened since, oldest first.
+    /// Changes since the last sync, oldest first.
     pending: Vec<Pending>,
-    /// Counts crashes: who attached before one is dead.
+    /// Number of crashes and kills so far. A backend attached before the last one fails.
     run: u64,
     full: bool,
     fails_sync: bool,
@@ -53,12 +52,10 @@ enum Pending {
     Resize(u64),
 }
 
-/// What was done to a drive.
+/// Counters of a drive's operations.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Counts {
-    /// Writes.
     pub writes: u64,
-    /// Syncs.
     pub syncs: u64,
 }
 
@@ -68,25 +65,25 @@ impl SimDisk {
         Self::default()
     }
 
-    /// A drive with a file of these octets, all synced.
+    /// A drive whose file holds `image`, fully synced.
     pub fn from_image(image: Vec<u8>) -> Self {
         let drive = Drive { current: image.clone(), synced: image, ..Drive::default() };
         Self { drive: Arc::new(Mutex::new(drive)) }
     }
 
-    /// The file, for [`Store::open_on`](super::Store::open_on).
+    /// Opens the file, for [`Store::open_on`](super::Store::open_on).
     pub fn attach(&self) -> SimBackend {
         let run = self.drive.lock().run;
         SimBackend { drive: Arc::clone(&self.drive), run }
     }
 
-    /// The power fails: of what was not synced, any part survives, as `rng` has it. Backends that
-    /// were attached answer with errors from here on, and change nothing.
+    /// Simulates a power failure: a random part of the unsynced writes survives. Backends attached
+    /// earlier fail from now on.
     pub fn crash(&self, rng: &mut impl Rng) {
         let drive = &mut *self.drive.lock();
         drive.run += 1;
         let pending = std::mem::take(&mut drive.pending);
-        // Each of the extremes has a chance of its own: all kept, all lost.
+        // Draw the shares from a few values, so that "all kept" and "all lost" both occur.
         let keep_share = f64::from(rng.random_range(0..=4_u8)) / 4.0;
         let tear_share = f64::from(rng.random_range(0..=2_u8)) / 4.0;
         for change in pending {
@@ -99,33 +96,32 @@ impl SimDisk {
         drive.current.clone_from(&drive.synced);
     }
 
-    /// The program is killed and the machine lives on: everything that was written is kept.
+    /// Simulates a killed process: all writes are kept, and backends attached earlier fail.
     pub fn kill(&self) {
         self.drive.lock().run += 1;
     }
 
-    /// Whether writes fail because no space is left.
+    /// Makes writes fail for lack of space.
     pub fn full(&self, full: bool) {
         self.drive.lock().full = full;
     }
 
-    /// Whether syncs fail. What was pending then is lost, as on systems that forget it.
+    /// Makes syncs fail. A failed sync drops the pending writes, as some operating systems do.
     pub fn fail_syncs(&self, fails: bool) {
         self.drive.lock().fails_sync = fails;
     }
 
-    /// Whether syncs hang. Only for a store that has a thread.
+    /// Makes syncs block. Only for a store with its own thread.
     pub fn hold_syncs(&self, holds: bool) {
         self.drive.lock().holds_sync = holds;
     }
 
-    /// After so many more writes each one fails; `None`: never.
+    /// Makes every write fail after this many more. `None` removes the limit.
     pub fn fail_after(&self, writes: Option<u64>) {
         self.drive.lock().writes_left = writes;
     }
 
-    /// Turns over one bit of the file; `bit` counts from its beginning, and from its end on begins
-    /// again.
+    /// Flips one bit. `bit` is an offset from the start of the file, modulo its length.
     pub fn flip_bit(&self, bit: u64) {
         let mut drive = self.drive.lock();
         let bits = drive.current.len() as u64 * 8;
@@ -140,7 +136,7 @@ impl SimDisk {
         }
     }
 
-    /// Cuts the file off.
+    /// Truncates the file.
     pub fn cut(&self, length: u64) {
         let drive = &mut *self.drive.lock();
         drive.pending.clear();
@@ -148,22 +144,20 @@ impl SimDisk {
         drive.synced.clone_from(&drive.current);
     }
 
-    /// Octets of the file.
+    /// The file's length in bytes.
     pub fn len(&self) -> u64 {
         self.drive.lock().current.len() as u64
     }
 
-    /// Whether the file has no octets.
     pub fn is_empty(&self) -> bool {
         self.len() == 0
     }
 
-    /// The file, as reads see it.
+    /// A copy of the file as reads see it.
     pub fn image(&self) -> Vec<u8> {
         self.drive.lock().current.clone()
     }
 
-    /// What was done to it.
     pub fn counts(&self) -> Counts {
         self.drive.lock().counts
     }
@@ -181,7 +175,7 @@ impl fmt::Debug for SimDisk {
 }
 
 impl Drive {
-    /// Some sectors of a write survive.
+    /// Applies a random subset of a write's sectors.
     fn tear(&mut self, change: Pending, rng: &mut impl Rng) {
         let Pending::Write { offset, data } = change else { return };
         let mut at = 0;
@@ -204,7 +198,7 @@ impl Drive {
 }
 
 impl Pending {
-    /// What is beyond the end is not seen again: the file system did not get to know of it.
+    /// Data beyond the end of the file is dropped, because the file system has lost the resize.
     fn apply(&self, file: &mut Vec<u8>) {
         match self {
             Self::Resize(length) => file.resize(usize::try_from(*length).unwrap_or(0), 0),

@@ -1,4 +1,4 @@
-//! The store under crashes, damage and disks that refuse.
+//! Tests of the store under crashes, corruption and I/O errors.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -27,7 +27,7 @@ fn membership(index: u64) -> Membership {
     Membership::new(vec![BTreeSet::from([1])], BTreeMap::from([(1, peer)]))
 }
 
-/// An entry that can be told from every other one.
+/// An entry whose content is unique to its index.
 fn entry(term: u64, index: u64) -> Entry {
     Entry { log_id: id(term, index), payload: EntryPayload::Membership(membership(index)) }
 }
@@ -56,7 +56,7 @@ fn now<T>(future: impl Future<Output = T>) -> T {
     futures_util::FutureExt::now_or_never(future).expect("it is done inline")
 }
 
-/// What a store says, to compare.
+/// A store's observable contents, for comparison.
 #[derive(Clone, Debug, Default, PartialEq)]
 struct Said {
     identity: Option<Identity>,
@@ -76,7 +76,7 @@ fn said(store: &Store) -> Said {
     }
 }
 
-/// A store that has seen everything once.
+/// A store on which every kind of operation has run.
 fn lived_in() -> (SimDisk, Said) {
     let disk = SimDisk::new();
     let store = open(disk.attach()).unwrap();
@@ -181,7 +181,7 @@ async fn a_snapshot_on_its_way_to_the_disk_is_not_overtaken_by_an_older_one() {
 
 #[test]
 fn a_purge_is_not_on_disk_before_the_snapshot_that_covers_it() {
-    // With a log that goes on behind the snapshot, and with one that ends before it.
+    // One log extends past the snapshot, and the other ends before it.
     for length in [20, 5] {
         let disk = SimDisk::new();
         let store = open(disk.attach()).unwrap();
@@ -261,12 +261,12 @@ fn a_store_whose_making_was_cut_short_is_made_again() {
     }
 }
 
-/// Many bits of the header, and some of every part of the rest.
+/// Flips many bits of the header, and a random sample from the rest of the file.
 #[test]
 fn no_flipped_bit_changes_what_was_stored_unnoticed() {
     let (disk, want) = lived_in();
     let closed = disk.image();
-    // The same, not closed: redb takes another way when it opens it.
+    // Also test a file that was not closed cleanly, which redb opens by another code path.
     let store = open(disk.attach()).unwrap();
     now(store.save_vote(want.vote.unwrap())).unwrap();
     disk.kill();
@@ -290,7 +290,7 @@ fn no_flipped_bit_changes_what_was_stored_unnoticed() {
             }
         }
     }
-    // Some bits are in room that nothing uses.
+    // Some bits lie in unused space.
     assert!(noticed > 600 && harmless > 0, "{noticed} noticed, {harmless} harmless");
 }
 
@@ -316,7 +316,7 @@ fn a_full_disk_is_named_and_everything_acknowledged_is_there_afterwards() {
     let full = StoreError::Full { path: WHERE.into() };
     assert_eq!(append(&store, [entry(2, 140)]), Err(full.clone()));
     assert_eq!(store.trouble(), Some(full.to_string()));
-    // It does not say what is not stored.
+    // Reads fail too, because memory now holds an entry that is not on disk.
     assert_eq!(store.entries(..), Err(full.clone()));
     assert_eq!(now(store.save_vote(Vote::new(9, 1))), Err(full.clone()));
     drop(store);
@@ -340,7 +340,7 @@ fn a_failed_sync_is_not_tried_again_and_loses_nothing_acknowledged() {
     assert_eq!(reopened(&disk), Ok(before));
 }
 
-/// One step of a store's life; all of it is on disk when it returns.
+/// Runs one operation, which is on disk on return.
 fn step(store: &Store, kind: u8, amount: u64) -> Result<(), StoreError> {
     let (purged, last) = store.ends()?;
     let next = last.map_or(0, |id| id.index + 1);
@@ -348,7 +348,7 @@ fn step(store: &Store, kind: u8, amount: u64) -> Result<(), StoreError> {
     match kind {
         0 => now(store.save_vote(Vote::new(next + amount, 1))),
         1 if last > purged => {
-            // Another leader's entries take the place of the last ones.
+            // A new leader's entries replace the last ones.
             let oldest = purged.map_or(0, |id| id.index + 1);
             let from = next.saturating_sub(amount).max(oldest);
             store.truncate(id(term, from))?;
@@ -365,7 +365,7 @@ fn step(store: &Store, kind: u8, amount: u64) -> Result<(), StoreError> {
     }
 }
 
-/// The snapshot step is two transactions; what is between them is right too.
+/// The snapshot step takes two transactions. Returns the snapshot of the valid state between them.
 fn between(store: &Store, kind: u8, amount: u64) -> Option<Arc<Snapshot>> {
     let (purged, last) = store.ends().unwrap();
     let at = purged.map_or(0, |id| id.index + 1);
@@ -408,11 +408,11 @@ fn after_a_power_cut_everything_acknowledged_is_there_and_nothing_else() {
             }
         }
     }
-    // Both happen, or the test tests nothing.
+    // The test is meaningful only if crashes do lose writes.
     assert!(lost > 10, "{lost} lost, {kept} kept");
 }
 
-/// Prints figures; run by hand.
+/// Prints the append rate, the time to open the store, and its size.
 #[test]
 #[ignore = "a measurement: cargo test --profile soak -p cluster-raft --lib store::tests::figures -- --ignored --nocapture"]
 fn figures() {

@@ -1,4 +1,4 @@
-//! Entries that openraft takes for stored while they are still on their way to the disk.
+//! Tracks entries that were reported to openraft as stored but are not on disk yet.
 
 use std::collections::BTreeSet;
 
@@ -6,7 +6,7 @@ use tokio::sync::watch;
 
 use super::StoreError;
 
-/// The first index of each such append, or why one has failed.
+/// The first index of each unflushed append, or the error of one that failed.
 #[derive(Debug)]
 pub(super) struct Unflushed(watch::Sender<Result<BTreeSet<u64>, StoreError>>);
 
@@ -15,14 +15,14 @@ impl Unflushed {
         Self(watch::Sender::new(Ok(BTreeSet::new())))
     }
 
-    /// Notes an append that begins at `first`. Returns what its outcome has to be told to.
+    /// Registers an append that starts at index `first`, and returns its completion callback.
     pub(super) fn begin(&self, first: u64) -> impl FnOnce(Result<(), StoreError>) + Clone + use<> {
         let appends = self.0.clone();
         appends.send_if_modified(|appends| {
             if let Ok(appends) = appends {
                 appends.insert(first);
             }
-            // Nobody waits for this.
+            // No waiter needs waking for a new append.
             false
         });
         move |outcome| {
@@ -34,7 +34,7 @@ impl Unflushed {
         }
     }
 
-    /// The oldest of them.
+    /// The first index of the oldest unflushed append.
     pub(super) fn first(&self) -> Option<u64> {
         self.0.borrow().as_ref().ok()?.first().copied()
     }
@@ -48,7 +48,7 @@ impl Unflushed {
                 Ok(_) => return Ok(()),
                 Err(why) => return Err(why.clone()),
             }
-            // The sender is `self`, and so is still there.
+            // Cannot fail, because `self` holds the sender.
             let _ = appends.changed().await;
         }
     }

@@ -1,8 +1,8 @@
-//! Who writes: a thread of its own, or whoever calls.
+//! Writes to the database, on a dedicated thread or inline.
 //!
-//! Everything that waits when the thread is ready goes into one transaction, so that many appends
-//! share one flush; the order is that of the calls. After a failure nothing is written any more: what
-//! a failed flush left behind is known only after the file was opened again.
+//! The thread commits all queued jobs in one transaction, in call order, so that many appends share
+//! a flush. After a failure nothing more is written: the state of the file is unknown until it is
+//! reopened.
 
 use std::sync::mpsc::{Receiver, RecvTimeoutError, Sender, channel};
 use std::thread::JoinHandle;
@@ -14,18 +14,17 @@ use redb::Database;
 use super::disk::{self, Op};
 use super::{Execution, Faults, StoreError};
 
-/// How long a change that may be lost waits for others to share a flush with.
+/// How long a write without a callback waits for others to share a flush with.
 const LAZY: Duration = Duration::from_millis(100);
-/// So many jobs share a transaction at most.
+/// Maximum number of jobs per transaction.
 const BATCH: usize = 1024;
 
-/// Called when a change is on disk, or cannot be.
+/// Called when a write is on disk or has failed.
 pub(super) type Done = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
 
-/// One change.
 pub(super) struct Job {
     op: Op,
-    /// None: nobody waits, and the change may be lost.
+    /// `None` for a write that may be lost in a crash.
     done: Option<Done>,
 }
 
@@ -35,23 +34,21 @@ impl std::fmt::Debug for Job {
     }
 }
 
-/// What has the database open.
+/// The owner of the open database.
 #[derive(Debug)]
 pub(super) enum Writer {
-    /// A thread.
     Thread {
-        /// Taken when the store goes.
+        /// Taken on drop, which ends the thread.
         jobs: Mutex<Option<Sender<Job>>>,
-        /// Taken when the store goes.
+        /// Taken on drop, to join the thread.
         thread: Option<JoinHandle<()>>,
-        /// What it says when the thread is gone.
+        /// Builds the error for jobs submitted after the thread has ended.
         faults: Faults,
     },
-    /// The caller.
     Inline(Mutex<Inline>),
 }
 
-/// The database, and changes that wait for one that somebody waits for.
+/// The database, and the writes deferred until the next job with a callback.
 #[derive(Debug)]
 pub(super) struct Inline {
     database: Database,
@@ -75,7 +72,6 @@ impl Writer {
         Ok(Self::Thread { jobs: Mutex::new(Some(jobs)), thread: Some(thread), faults })
     }
 
-    /// Where the work is done.
     pub(super) fn execution(&self) -> Execution {
         match self {
             Self::Thread { .. } => Execution::Thread,
@@ -96,7 +92,8 @@ impl Writer {
         }
     }
 
-    /// Changes something; `done` hears when it is on disk. Without it the change may be lost in a crash.
+    /// Submits a write. `done` is called when it is on disk; without `done` a crash may lose the
+    /// write.
     pub(super) fn put(&self, op: Op, done: Option<Done>) {
         let job = Job { op, done };
         match self {
@@ -116,14 +113,15 @@ impl Writer {
 }
 
 impl Drop for Writer {
-    /// When a store is gone its file can be opened again.
+    /// Flushes and closes the database, so that the file can be reopened as soon as the store is
+    /// dropped.
     fn drop(&mut self) {
         match self {
             Self::Inline(inline) => inline.get_mut().flush(),
             Self::Thread { jobs, thread, .. } => {
                 drop(jobs.get_mut().take());
                 if let Some(thread) = thread.take() {
-                    // It does not panic; if it did, there is nothing to save here.
+                    // The thread does not panic, and nothing could be recovered here if it did.
                     let _ = thread.join();
                 }
             }
@@ -162,7 +160,7 @@ impl Inline {
         let mut waiting = Vec::new();
         for Job { op, done } in jobs {
             if done.is_none() && matches!(op, Op::Committed(_)) {
-                // Only the newest counts.
+                // Only the newest commit index matters.
                 self.lazy.retain(|op| !matches!(op, Op::Committed(_)));
             }
             self.lazy.push(op);
@@ -178,7 +176,7 @@ impl Inline {
     }
 
     fn flush(&mut self) {
-        // Nobody waits for it; a failure is remembered.
+        // No caller waits for the result, and `commit` latches a failure.
         let _ = self.commit();
     }
 

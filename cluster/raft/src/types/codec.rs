@@ -1,4 +1,4 @@
-//! Commands and the replicated state as messages: the seam to [`proto::replicated`].
+//! Protobuf encoding of commands and the replicated state, through [`proto::replicated`].
 
 use bridge_model::replicated::{Command, Replicated};
 use proto::cluster;
@@ -6,28 +6,26 @@ use proto::replicated::{self, DecodeError, VERSION};
 
 use super::convert::Malformed;
 
-/// As a message.
 pub fn encode_command(command: &Command) -> cluster::Command {
     command.into()
 }
 
-/// From a message.
+/// Decodes a command.
 ///
 /// # Errors
-/// It says something that cannot be, or this program is too old for it.
+/// The command is malformed or needs a newer release.
 pub fn decode_command(command: &cluster::Command) -> Result<Command, Malformed> {
     replicated::command("command", command).map_err(|why| malformed("command", &why))
 }
 
-/// As a message.
 pub fn encode_state(state: &Replicated) -> cluster::State {
     state.into()
 }
 
-/// From a message.
+/// Decodes the replicated state.
 ///
 /// # Errors
-/// It says something that cannot be, or this program is too old for it.
+/// The state is malformed or needs a newer release.
 pub fn decode_state(state: &cluster::State) -> Result<Replicated, Malformed> {
     replicated::state("state", state).map_err(|why| malformed("state", &why))
 }

@@ -1,7 +1,7 @@
-//! openraft's places, votes and memberships, to and from `sluice.cluster.v1`.
+//! Converts openraft's log ids, votes and memberships to and from `sluice.cluster.v1`.
 //!
-//! A message that lacks what must be there is refused, never filled in: a vote that was read wrong
-//! could elect two leaders.
+//! A missing required field is an error and never gets a default: a misread vote could elect two
+//! leaders.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -10,52 +10,33 @@ use proto::cluster;
 
 use super::Peer;
 
-/// A place in the log.
 pub type LogId = openraft::LogId<u64>;
-/// A vote.
 pub type Vote = openraft::Vote<u64>;
-/// Who votes.
 pub type Membership = openraft::Membership<u64, Peer>;
-/// Who votes, and since which entry.
+/// A membership and the id of the entry that set it.
 pub type MembershipAt = StoredMembership<u64, Peer>;
-/// One entry of the log.
 pub type Entry = openraft::Entry<super::TypeConfig>;
 
-/// A message says something that cannot be.
+/// A message cannot be decoded.
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 pub enum Malformed {
-    /// A field that must be there is not.
     #[error("{0} is missing")]
     Missing(&'static str),
-    /// A newer program made it.
+    /// A newer release wrote the message.
     #[error("it has version {found}, this program reads up to {known}: use the newer program")]
-    Newer {
-        /// Its version.
-        found: u32,
-        /// Known.
-        known: u32,
-    },
-    /// It says nonsense.
+    Newer { found: u32, known: u32 },
     #[error("{what}: {why}")]
-    Invalid {
-        /// Which part.
-        what: &'static str,
-        /// What is wrong with it.
-        why: String,
-    },
+    Invalid { what: &'static str, why: String },
 }
 
-/// As a message.
 pub fn log_id_to_proto(id: &LogId) -> cluster::LogId {
     cluster::LogId { term: id.leader_id.term, leader: id.leader_id.node_id, index: id.index }
 }
 
-/// From a message.
 pub fn log_id_from_proto(id: cluster::LogId) -> LogId {
     LogId::new(CommittedLeaderId::new(id.term, id.leader), id.index)
 }
 
-/// As a message.
 pub fn vote_to_proto(vote: &Vote) -> cluster::Vote {
     cluster::Vote {
         term: vote.leader_id.term,
@@ -64,7 +45,6 @@ pub fn vote_to_proto(vote: &Vote) -> cluster::Vote {
     }
 }
 
-/// From a message.
 pub fn vote_from_proto(vote: cluster::Vote) -> Vote {
     if vote.committed {
         Vote::new_committed(vote.term, vote.node)
@@ -73,7 +53,6 @@ pub fn vote_from_proto(vote: cluster::Vote) -> Vote {
     }
 }
 
-/// As a message.
 pub fn membership_to_proto(membership: &Membership) -> cluster::Membership {
     let sets = membership.get_joint_config().iter();
     cluster::Membership {
@@ -84,10 +63,10 @@ pub fn membership_to_proto(membership: &Membership) -> cluster::Membership {
     }
 }
 
-/// From a message.
+/// Decodes a membership.
 ///
 /// # Errors
-/// A voter is not among the members: openraft would make up how to reach it.
+/// A voter is missing from the node list. openraft would give it a default address.
 pub fn membership_from_proto(membership: cluster::Membership) -> Result<Membership, Malformed> {
     let nodes: BTreeMap<u64, Peer> = membership
         .nodes

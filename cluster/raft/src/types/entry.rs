@@ -1,4 +1,4 @@
-//! Entries of the log, to and from `sluice.cluster.v1`.
+//! Converts log entries to and from `sluice.cluster.v1`.
 
 use std::sync::Arc;
 
@@ -9,7 +9,6 @@ use super::Payload;
 use super::codec;
 use super::convert::{Entry, LogId, Malformed, membership_from_proto, membership_to_proto};
 
-/// As a message.
 pub fn entry_to_proto(entry: &Entry) -> cluster::Entry {
     let content = match &entry.payload {
         EntryPayload::Blank => Content::Blank(cluster::Blank {}),
@@ -26,15 +25,15 @@ pub fn entry_to_proto(entry: &Entry) -> cluster::Entry {
     }
 }
 
-/// The place of an entry in the log, without reading the rest.
+/// The log id of an entry, without decoding its payload.
 pub fn place_of_entry(entry: &cluster::Entry) -> LogId {
     LogId::new(CommittedLeaderId::new(entry.term, entry.leader), entry.index)
 }
 
-/// From a message.
+/// Decodes an entry.
 ///
 /// # Errors
-/// It says something that cannot be.
+/// The payload is missing or malformed.
 pub fn entry_from_proto(entry: cluster::Entry) -> Result<Entry, Malformed> {
     let log_id = place_of_entry(&entry);
     let payload = match entry.payload.ok_or(Malformed::Missing("payload"))? {

@@ -1,4 +1,4 @@
-//! openraft's types in terms of ours, and their encoding on disk and between members.
+//! openraft's type configuration, and the encoding of its types on disk and between members.
 
 use std::fmt;
 use std::io::Cursor;
@@ -11,7 +11,7 @@ pub mod convert;
 pub mod entry;
 
 openraft::declare_raft_types!(
-    /// openraft with our types.
+    /// The types with which Sluice instantiates openraft.
     pub TypeConfig:
         D = Payload,
         R = Applied,
@@ -22,26 +22,24 @@ openraft::declare_raft_types!(
         AsyncRuntime = openraft::TokioRuntime,
 );
 
-/// A command as openraft carries it. On disk and between members the encoding is that of
+/// A command in openraft's log. On disk and between members it is encoded as in
 /// `sluice.cluster.v1`.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Payload(pub Arc<Command>);
 
-/// What the state machine said, and the index of the command.
+/// The result of applying one entry.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Applied {
-    /// Its index.
     pub index: u64,
-    /// What was said; nothing to entries that are no commands.
+    /// `None` for entries that are not commands.
     pub answer: Option<Answer>,
 }
 
-/// How a member is reached.
+/// A member's entry in the Raft membership.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct Peer {
     /// `host:port`
     pub address: String,
-    /// Its name.
     pub name: String,
 }
 

@@ -1,4 +1,4 @@
-//! Bugs that are planted on purpose, to see that the invariants find them.
+//! Deliberately planted bugs, which show that the invariant checks detect them.
 
 use std::fmt;
 use std::io;
@@ -10,20 +10,19 @@ use cluster_raft::types::convert::Vote;
 use openraft::storage::RaftLogStorage as _;
 use redb::StorageBackend;
 
-/// What is wrong.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Bug {
-    /// The disk says that it has stored what it has not.
+    /// The disk reports a sync as complete without doing it.
     AcknowledgesBeforeSync,
-    /// After a crash a member does not know whom it has voted for.
+    /// A member loses its vote in a crash.
     ForgetsItsVote,
-    /// The network delivers changes twice that have no request id.
+    /// The network duplicates changes that have no request id.
     DeliversTwice,
-    /// A read shows what the member that is asked has, without asking anyone.
+    /// A read returns the member's local state without consulting the leader.
     ReadsWithoutAsking,
 }
 
-/// A disk whose syncs do nothing, three times of four.
+/// A disk that performs only one sync in 40.
 pub(crate) struct Lying {
     inner: SimBackend,
     syncs: parking_lot::Mutex<u64>,
@@ -65,9 +64,9 @@ impl StorageBackend for Lying {
     }
 }
 
-/// Makes a store forget its vote.
+/// Erases a store's vote.
 pub(crate) async fn forget_vote(store: &Store) {
     let mut log = LogStore::new(store.clone());
-    // That it cannot be forgotten because the disk refuses is no bug.
+    // The write may fail because of an injected disk fault, which is harmless here.
     let _ = log.save_vote(&Vote::default()).await;
 }

@@ -1,5 +1,5 @@
-//! Clients: they want the same VIDs and bridges, ask whichever member they like, and ask again with the
-//! same request id when no answer comes.
+//! Simulated clients. They compete for the same VIDs and bridges, send each request to a random
+//! member, and retry with the same request id if no response arrives.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -19,10 +19,10 @@ use crate::world::{Run, World, author};
 
 const VIDS: std::ops::Range<u16> = 10..15;
 const BRIDGES: u16 = 4;
-/// Answers that are lost, members that have nobody to ask: so often a client asks.
+/// Attempts per write, to get past lost responses and members without a leader.
 const ATTEMPTS: usize = 3;
 
-/// What clients need to be there.
+/// The change that creates the bridges that clients use.
 pub(crate) fn first_site() -> Action {
     let gateway = Object::GatewayBridge(GatewayBridge::new("gw".parse().unwrap()));
     let bridges = (0..BRIDGES)
@@ -62,7 +62,7 @@ fn draw(rng: &mut StdRng) -> What {
     }
 }
 
-/// One client, until the workload ends.
+/// Runs one client until the workload ends.
 pub(crate) async fn client(world: Arc<World>, number: u64) {
     let mut rng = rng(world.seed, Stream::Client(number));
     let mut count = 0;
@@ -144,9 +144,9 @@ async fn write(
 }
 
 enum Meaning {
-    /// By the state machine.
+    /// The state machine refused the change.
     Refused,
-    /// By a member that could not even ask.
+    /// The change never reached the log.
     NotDone,
     Unknown,
 }

@@ -1,4 +1,4 @@
-//! Scenarios with one disk fault each, which check what must work *during* the fault.
+//! Scenarios with one disk fault each, which check the behaviour *during* the fault.
 //!
 //! Reverted disks are here and not among the random faults, because they void Raft's own invariants.
 
@@ -39,7 +39,8 @@ fn each_seed(scenario: impl AsyncFn(&Arc<World>) + Copy) {
     }
 }
 
-/// A reverted voter has forgotten its votes and entries, so these two cannot hold.
+/// Discards violations of election safety and log matching. A reverted voter has lost votes and
+/// entries, so neither can hold.
 fn excuse_raft(world: &World) {
     world.violations.lock().retain(|(name, _)| ![ELECTION_SAFETY, LOG_MATCHING].contains(name));
 }
@@ -48,7 +49,7 @@ fn voters(world: &World) -> Vec<u64> {
     world.runs()[0].node.status().voters.iter().map(|id| id.0).collect()
 }
 
-/// Proposes at a member until it is acknowledged, and returns the index.
+/// Proposes at a member until the action is acknowledged, and returns its index.
 async fn commit(world: &World, id: u64, action: Action) -> u64 {
     loop {
         if let Some(run) = world.run(id)
@@ -108,13 +109,13 @@ fn with_one_disk_low_full_or_hung_the_others_commit_and_its_member_follows() {
         let identity = Identity { cluster: CLUSTER, node: NodeId(faulty) };
         let diskless = Diskless { identity, transport: Arc::new(end) };
 
-        // On some seeds the second round outruns the log, so that the whole state is fetched.
+        // On some seeds the second round purges the needed entries, so the whole state is fetched.
         for count in [1, 40] {
             for _ in 0..count {
                 commit(world, healthy, Action::Begin(NodeId(healthy))).await;
             }
             let begun = loop {
-                // A low disk still stores, and its member may still lead.
+                // A member that is low on space still writes, and may still lead.
                 if world.seed.is_multiple_of(3) {
                     break commit(world, faulty, Action::Begin(identity.node)).await;
                 }
@@ -171,7 +172,7 @@ fn a_member_that_contradicts_a_reverted_majority_keeps_its_copy_and_the_majority
         }
         add_bridges(world, keeper, "kept", rng.random_range(20..30)).await;
         let site = world.run(keeper).unwrap().node.state().topology.clone();
-        // An append also stores how far the log is committed.
+        // The next append also flushes the commit index.
         commit(world, keeper, Action::Begin(NodeId(keeper))).await;
 
         let for_long = Instant::now() + Duration::from_secs(600);
@@ -184,7 +185,8 @@ fn a_member_that_contradicts_a_reverted_majority_keeps_its_copy_and_the_majority
         for (id, image) in images {
             boot_from(world, id, image).await;
         }
-        // A majority that has compacted its log beyond the keeper's end cannot be told from one that is ahead.
+        // A majority that has compacted its log past the keeper's last entry is indistinguishable
+        // from one that is merely ahead.
         let most = if world.plan.timing.snapshot_after > 1000 { 60 } else { 8 };
         add_bridges(world, other, "later", rng.random_range(1..most)).await;
         if rng.random_bool(0.5) {
@@ -207,7 +209,7 @@ fn a_member_that_contradicts_a_reverted_majority_keeps_its_copy_and_the_majority
         assert_eq!(diverged(world), [keeper]);
         assert_eq!(world.run(keeper).unwrap().node.state().topology, site);
 
-        // The remedy of the condition.
+        // Apply the documented remedy for LOG_DIVERGED.
         repair::replace(world, keeper, repair::lose(world, keeper).unwrap());
         recovers(world).await;
         excuse_raft(world);

@@ -1,4 +1,4 @@
-//! What goes wrong, drawn from the seed.
+//! Injects random faults, drawn from the seed.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -14,14 +14,14 @@ use crate::plan::{Stream, rng};
 use crate::repair;
 use crate::world::{Ending, World};
 
-/// Clocks are wrong by an hour at most.
+/// Maximum clock skew: one hour, in milliseconds.
 const SKEW: i64 = 3_600_000;
 
 fn millis(rng: &mut StdRng, range: std::ops::Range<u64>) -> Duration {
     Duration::from_millis(rng.random_range(range))
 }
 
-/// Lets things go wrong, for as long as the plan says.
+/// Injects faults for the duration that the plan sets.
 pub(crate) async fn run(world: Arc<World>) {
     let mut rng = rng(world.seed, Stream::Faults);
     let until = Instant::now() + world.plan.unsafe_for;
@@ -74,7 +74,7 @@ fn cut(world: &World, from: &[u64], to: &[u64], span: Duration) {
     }
 }
 
-/// Two parts that do not hear each other.
+/// Partitions the members into two groups.
 fn split(world: &World, rng: &mut StdRng, ids: &[u64], span: Duration) {
     let mut ids = ids.to_vec();
     ids.shuffle(rng);
@@ -85,7 +85,7 @@ fn split(world: &World, rng: &mut StdRng, ids: &[u64], span: Duration) {
     cut(world, other, one, span);
 }
 
-/// The leader, if there is one, hears nobody, or is heard by nobody, or both.
+/// Cuts the leader's inbound traffic, its outbound traffic, or both.
 fn isolate(world: &World, rng: &mut StdRng, ids: &[u64], span: Duration) {
     let Some(leader) = world.leader().map(|run| run.id) else { return };
     let (hears, speaks) = [(false, false), (true, false), (false, true)][rng.random_range(0..3)];
@@ -142,7 +142,8 @@ fn failing_disk(world: &World, id: u64, span: Duration) {
     });
 }
 
-/// One disk rots, and only while all others are sound: what more could be made good again?
+/// Corrupts one disk, but only while all others are healthy: the cluster could not recover from
+/// more.
 fn flip(world: &World, rng: &mut StdRng, id: u64, span: Duration) {
     if !repair::is_whole(world) {
         return;
@@ -169,7 +170,7 @@ fn transfer(world: &Arc<World>, rng: &mut StdRng, ids: &[u64]) {
     });
 }
 
-/// A member goes, and another one comes.
+/// Replaces a member with a new one.
 fn change_members(world: &Arc<World>, id: u64) {
     if !repair::is_whole(world) {
         return;
@@ -179,7 +180,7 @@ fn change_members(world: &Arc<World>, id: u64) {
     repair::replace(world, id, role);
 }
 
-/// Everything is as it should be from here on.
+/// Ends all network and disk faults.
 pub(crate) fn end(world: &World) {
     world.net.calm(true);
     world.net.heal();

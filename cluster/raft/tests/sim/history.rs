@@ -1,50 +1,48 @@
-//! What clients asked, when, and what they were told.
+//! The history of client requests and their responses.
 
 use std::collections::BTreeMap;
 
 use bridge_model::replicated::Replicated;
 
-/// The links of the gateway bridge: which bridge each VID goes to.
+/// The gateway bridge's VLAN links, from VID to bridge.
 pub(crate) type Links = BTreeMap<u16, String>;
 
-/// What is asked.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum What {
-    /// A link that must not be there.
+    /// Creates a link that must not exist.
     Create { vid: u16, bridge: String },
-    /// A link that must be there goes to another bridge.
+    /// Points an existing link at another bridge.
     Move { vid: u16, bridge: String },
-    /// A link that must be there goes away.
+    /// Deletes an existing link.
     Delete { vid: u16 },
-    /// All links.
+    /// Reads all links.
     Read,
 }
 
-/// What a client was told.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) enum Told {
-    /// It is done; the site has this revision since.
+    /// The change was applied and produced this revision.
     Done(u64),
-    /// It is as it was asked to be, as of this revision.
+    /// The site was already as requested at this revision.
     Unchanged(u64),
-    /// The site does not allow it.
+    /// The state machine refused the change.
     Refused(String),
-    /// It was certainly not done: nobody could be asked, say.
+    /// The request certainly had no effect, for example because there was no leader.
     NotDone(String),
-    /// Nobody knows.
+    /// The change may or may not have been applied.
     Unknown,
     /// The links, as of a revision.
     Read(u64, Links),
 }
 
-/// One request. Times are places in the order of everything that happened.
+/// One request. Times are logical: positions in the order of all requests and responses.
 #[derive(Clone, Debug)]
 pub(crate) struct Op {
-    /// As it is written into the site's history.
+    /// The request's name, which is recorded as the origin in the site's history.
     pub(crate) name: String,
     pub(crate) what: What,
     pub(crate) asked: u64,
-    /// With the answer; `None`: none came.
+    /// The time and content of the response; `None` if there was none.
     pub(crate) told: Option<(u64, Told)>,
 }
 
@@ -55,20 +53,20 @@ pub(crate) struct History {
 }
 
 impl History {
-    /// A client asks; returns the number of the request.
+    /// Records a request and returns its index.
     pub(crate) fn asks(&mut self, name: String, what: What) -> usize {
         self.now += 1;
         self.ops.push(Op { name, what, asked: self.now, told: None });
         self.ops.len() - 1
     }
 
-    /// A client is told.
+    /// Records the response to a request.
     pub(crate) fn is_told(&mut self, op: usize, told: Told) {
         self.now += 1;
         self.ops[op].told = Some((self.now, told));
     }
 
-    /// The newest revision that somebody was told of.
+    /// The newest revision that was acknowledged to a client.
     pub(crate) fn newest(&self) -> u64 {
         let revision = |op: &Op| match op.told {
             Some((_, Told::Done(revision))) => Some(revision),
@@ -84,7 +82,6 @@ impl History {
     }
 }
 
-/// The links of a state.
 pub(crate) fn links_of(state: &Replicated) -> Links {
     let links = state.topology.vlan_links.values();
     links.map(|link| (link.key.vid.get(), link.bridge.to_string())).collect()

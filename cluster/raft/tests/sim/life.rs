@@ -1,4 +1,4 @@
-//! How long one run of a member lasts: who holds a clone hears of its end.
+//! The lifetime of one process of a member. Every clone can await its end.
 
 use std::sync::Arc;
 
@@ -20,13 +20,13 @@ impl Life {
         *self.0.borrow()
     }
 
-    /// Waits for its end.
+    /// Waits until the process ends.
     pub(crate) async fn over(&self) {
-        // The sender is held here.
+        // Cannot fail, because `self` holds the sender.
         let _ = self.0.subscribe().wait_for(|over| *over).await;
     }
 
-    /// What `work` gives, unless the life ends before.
+    /// Runs `work`, or returns `None` if the process ends first.
     pub(crate) async fn during<T>(&self, work: impl Future<Output = T>) -> Option<T> {
         tokio::select! {
             biased;

@@ -1,4 +1,4 @@
-//! Stations: each member has a registry, which speaks with the others over the same network as consensus.
+//! MAC sync: each member has a registry, which gossips over the same network as consensus.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::fmt;
@@ -19,12 +19,12 @@ use tokio::time::Instant;
 use crate::net::End;
 use crate::world::{CLUSTER, Run, World, author};
 
-/// So many stations move about.
+/// Number of MAC addresses that move between members.
 pub(crate) const STATIONS: u64 = 8;
 const PORTS: u8 = 3;
-/// How often it is looked whether something is due.
+/// Interval at which a member polls its registry for gossip to send.
 const LOOK: Duration = Duration::from_millis(100);
-/// How long a member may take to answer.
+/// Timeout of a gossip call.
 const LIMIT: Duration = Duration::from_secs(2);
 
 /// A member's registry and its MAC table.
@@ -32,9 +32,9 @@ pub(crate) struct MacHost {
     pub(crate) registry: Registry,
     space: DomainId,
     places: Vec<PortId>,
-    /// Behind other members, as the registry told the table.
+    /// Remote MACs and their owners, as installed by the registry.
     pub(crate) table: BTreeMap<u64, NodeId>,
-    /// Behind its own ports.
+    /// Local MACs and their ports.
     pub(crate) local: BTreeMap<u64, u8>,
     pub(crate) has_begun: bool,
 }
@@ -57,9 +57,9 @@ impl MacHost {
         Self { registry, space, places, table, local, has_begun: false }
     }
 
-    /// A frame of a station came in.
+    /// Learns the source MAC of a received frame.
     pub(crate) fn seen(&mut self, now: Duration, mac: u64, port: u8) {
-        // As the MAC table does it: an entry that is there already is no event.
+        // As in the real MAC table, an unchanged entry raises no event.
         if self.local.insert(mac, port) != Some(port) || self.table.contains_key(&mac) {
             self.registry.learned(now, self.space, mac, self.places[usize::from(port)]);
         }
@@ -103,13 +103,13 @@ impl MacHost {
         receipt
     }
 
-    /// Whether it says that a station is behind it.
+    /// Whether this member announces the MAC as local.
     pub(crate) fn announces(&self, mac: u64) -> bool {
         self.registry.own_macs().iter().any(|(_, station, _)| *station == mac)
     }
 }
 
-/// Answers gossip itself, and lets the node answer everything else.
+/// Handles gossip itself, and passes all other requests to the node.
 #[derive(Debug)]
 pub(crate) struct Front {
     pub(crate) node: Arc<dyn Handler>,
@@ -135,7 +135,7 @@ impl Handler for Front {
     }
 }
 
-/// A run takes part: it gets an incarnation, and speaks with every other member.
+/// Starts MAC sync for a process: obtains an incarnation, and gossips with every other member.
 pub(crate) fn begin(world: &Arc<World>, run: &Run) {
     let (own, world_) = (run.clone(), Arc::clone(world));
     tokio::spawn(async move {
@@ -214,7 +214,7 @@ async fn speak(world: &Arc<World>, run: &Run) {
     }
 }
 
-/// Frames come in here and there, for as long as the workload lasts.
+/// Learns and ages out MACs on random members until the workload ends.
 pub(crate) async fn frames(world: Arc<World>, mut rng: StdRng) {
     while !world.workload.is_over() {
         tokio::time::sleep(Duration::from_millis(rng.random_range(5..150))).await;

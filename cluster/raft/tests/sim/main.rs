@@ -1,5 +1,5 @@
-//! Whole clusters in one thread: the nodes of the product on a network, clocks and disks that fail as a
-//! seed has it, and what must be true of them whatever happens.
+//! Simulates whole clusters in one thread: real nodes on a network, clocks and disks whose faults a
+//! seed decides, checked against invariants.
 //!
 //! ```text
 //!   faults --> net, disks, clocks --> nodes <-- clients, watchers, stations
@@ -7,8 +7,8 @@
 //!                       trace (digest)  +--> invariants: one file each
 //! ```
 //!
-//! A run has two phases. While faults come, nothing may become wrong (safety); after they have ended, the
-//! cluster must become whole again within a minute (liveness). See docs/ops/simulation.md.
+//! A run has two phases. While faults are injected, no invariant may be violated (safety). After
+//! they end, the cluster must recover within a minute (liveness). See docs/ops/simulation.md.
 #![allow(
     clippy::unwrap_used,
     clippy::expect_used,
@@ -42,7 +42,7 @@ use std::time::Instant;
 use self::bugs::Bug;
 use self::run::Outcome;
 
-/// Seeds of the ordinary test run, which is a debug build.
+/// Number of seeds in the ordinary test run, which is a debug build.
 const SEEDS: u64 = 10;
 
 fn number(variable: &str) -> Option<u64> {
@@ -93,7 +93,7 @@ fn no_seed_violates_an_invariant() {
     assert!(acknowledged > count * 20, "only {acknowledged} writes: the runs show nothing");
 }
 
-/// tokio draws where it wakes several waiters at; only its unstable build lets a seed decide that.
+/// tokio wakes multiple waiters in random order, which only its unstable build lets a seed control.
 #[test]
 #[cfg_attr(not(tokio_unstable), ignore = "needs RUSTFLAGS='--cfg tokio_unstable': ./scripts/sim")]
 fn a_seed_has_one_trace() {
@@ -103,7 +103,7 @@ fn a_seed_has_one_trace() {
     }
 }
 
-/// Runs seeds until a bug that was planted on purpose shows.
+/// Runs seeds until `invariant` detects the planted bug.
 fn caught(bug: Bug, invariant: &str, within: u64) {
     let mut others = Vec::new();
     for seed in 1..=within {

@@ -1,4 +1,4 @@
-//! The network: messages are delayed, lost, doubled and overtaken, and ways are cut.
+//! The simulated network, which delays, drops, duplicates and reorders messages, and cuts links.
 
 use std::collections::BTreeMap;
 use std::fmt;
@@ -19,11 +19,10 @@ use crate::life::Life;
 use crate::plan::{Plan, Stream, rng};
 use crate::world::World;
 
-/// A message that is slow takes at most so long. It is less than a call may take, as with connections: who
-/// gave up and asks again is never overtaken by what it asked before.
+/// Maximum extra delay of a slow message, in milliseconds. It is below the call timeout, so that,
+/// as on a real connection, a retry is never overtaken by the request that it repeats.
 const SLOWEST: u64 = 300;
 
-/// What is between the members.
 pub(crate) struct Net {
     inner: Mutex<Inner>,
     lost: f64,
@@ -33,17 +32,17 @@ pub(crate) struct Net {
 
 struct Inner {
     rng: StdRng,
-    /// Faults are over.
+    /// Disables random loss, delay and duplication.
     calm: bool,
-    /// Nothing passes on these ways until then.
+    /// The directed links that are cut, and until when.
     cut: BTreeMap<(u64, u64), Instant>,
-    /// Who listens.
+    /// The handlers of the running members.
     listening: BTreeMap<u64, (Arc<dyn Handler>, Life)>,
-    /// What a way takes at least, in microseconds.
+    /// Minimum latency of each directed link, in microseconds.
     ways: BTreeMap<(u64, u64), u64>,
 }
 
-/// What becomes of a message.
+/// The delays of a request, its duplicate and its response. `None` means not delivered.
 struct Fate {
     there: Option<Duration>,
     again: Option<Duration>,
@@ -63,7 +62,7 @@ impl Net {
         Self { inner: Mutex::new(inner), lost, doubled, slow }
     }
 
-    /// Whether the network does nothing wrong by itself; what is cut stays so.
+    /// Turns random loss, delay and duplication off or on. Cut links stay cut.
     pub(crate) fn calm(&self, calm: bool) {
         self.inner.lock().calm = calm;
     }
@@ -121,7 +120,7 @@ impl Net {
     }
 }
 
-/// One run's end of the network.
+/// One process's endpoint on the network.
 pub(crate) struct End {
     pub(crate) world: Weak<World>,
     pub(crate) own: u64,
@@ -153,7 +152,8 @@ fn kind(request: &PeerRequest) -> &'static str {
     }
 }
 
-/// A change that the state machine cannot tell from its repetition.
+/// Whether the request is a proposal without a request id, which the state machine cannot
+/// deduplicate.
 fn is_not_repeatable(request: &PeerRequest) -> bool {
     match &request.message {
         Some(peer_request::Message::Propose(propose)) => {
@@ -183,7 +183,7 @@ impl Transport for End {
         let octets = request.encode_to_vec();
         world.trace.octets(&octets);
         world.sends(own, &request);
-        // HTTP/2 delivers a call once: what must not be done twice need not bear it.
+        // HTTP/2 delivers a call at most once, so non-idempotent requests are not duplicated.
         let is_change = is_not_repeatable(&request);
         let doubles_always = is_change && world.bug == Some(Bug::DeliversTwice);
         let fate = world.net.fate(own, callee, !is_change, doubles_always);
@@ -205,12 +205,12 @@ impl Transport for End {
                 if let Some(back) = fate.back {
                     tokio::time::sleep(back).await;
                     if delivery.world.net.passes(callee, own) {
-                        // The caller may have given up.
+                        // The caller may have timed out.
                         let _ = tell.send(answer);
                         return;
                     }
                 }
-                // Nobody hears of it: the caller waits.
+                // The response is lost, so the caller waits for its timeout.
                 tokio::time::sleep_until(deadline).await;
                 drop(tell);
             });
@@ -241,7 +241,7 @@ struct Delivery {
 enum Delivered {
     Answered(Box<PeerResponse>),
     NobodyListens,
-    /// Whoever had it is dead.
+    /// The link is cut, or the receiver died while handling the request.
     Nothing,
 }
 

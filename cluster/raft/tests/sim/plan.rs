@@ -1,4 +1,4 @@
-//! What a seed decides before anything begins.
+//! The parameters of a run, drawn from its seed.
 
 use std::time::Duration;
 
@@ -6,7 +6,8 @@ use cluster_raft::node::Timing;
 use rand::rngs::StdRng;
 use rand::{Rng as _, SeedableRng as _};
 
-/// Who draws: each has numbers of its own, so that a change of one leaves the others as they are.
+/// Independent random streams, so that a change to one component does not shift the numbers of the
+/// others.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Stream {
     Plan,
@@ -31,26 +32,22 @@ pub(crate) fn rng(seed: u64, stream: Stream) -> StdRng {
     StdRng::seed_from_u64(seed.wrapping_mul(0x9e37_79b9_7f4a_7c15) ^ number)
 }
 
-/// The shape of a run.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Plan {
-    /// Voters.
     pub(crate) voters: u64,
-    /// Members that only follow.
+    /// Number of non-voting members.
     pub(crate) hosts: u64,
-    /// Clients.
     pub(crate) clients: u64,
-    /// Of all messages.
+    /// Probability that a message is lost.
     pub(crate) lost: f64,
-    /// Of all messages.
+    /// Probability that a message is duplicated.
     pub(crate) doubled: f64,
-    /// Of all messages: takes up to a third of a second.
+    /// Probability that a message is delayed by up to 300 ms.
     pub(crate) slow: f64,
-    /// How long faults come.
+    /// Duration of the fault phase.
     pub(crate) unsafe_for: Duration,
-    /// Between two faults, at most.
+    /// Maximum interval between two faults.
     pub(crate) pause: Duration,
-    /// How long things take in a node.
     pub(crate) timing: Timing,
 }
 

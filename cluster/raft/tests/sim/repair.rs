@@ -1,4 +1,4 @@
-//! What operators do: start programs again, and replace members whose store is lost.
+//! The simulated operator, who restarts processes and replaces members whose store is lost.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -12,12 +12,12 @@ use tokio::time::Instant;
 
 use crate::world::{Ending, World, author};
 
-/// How often it is looked whether a program runs.
+/// Interval at which processes are polled.
 const LOOK: Duration = Duration::from_millis(50);
-/// A program that could not start is started again after this time.
+/// Delay before restarting a process that failed to start.
 const PAUSE: Duration = Duration::from_millis(400);
 
-/// Keeps programs running, until the run ends.
+/// Restarts stopped processes until the run ends.
 pub(crate) async fn supervise(world: Arc<World>) {
     loop {
         tokio::time::sleep(LOOK).await;
@@ -41,7 +41,7 @@ pub(crate) async fn supervise(world: Arc<World>) {
             match world.start(id, None).await {
                 Ok(()) => {
                     if let Some(machine) = world.machines.lock().get_mut(&id) {
-                        // Had it done harm, it would have been refused.
+                        // The store opened, so the flipped bits were harmless.
                         machine.is_harmed = false;
                     }
                 }
@@ -60,14 +60,15 @@ pub(crate) async fn supervise(world: Arc<World>) {
     }
 }
 
-/// A member is to be replaced: one at a time. Returns its role.
+/// Marks a member for replacement and returns its role. Returns `None` while another member is
+/// damaged or being replaced.
 pub(crate) fn lose(world: &World, id: u64) -> Option<MemberRole> {
     let mut machines = world.machines.lock();
     let is_busy = |other: u64, machine: &crate::world::Machine| {
         machine.is_lost || (machine.is_harmed && other != id)
     };
     if machines.iter().any(|(other, machine)| is_busy(*other, machine)) {
-        // A damaged one waits for its turn.
+        // Retry a damaged member later.
         if let Some(machine) = machines.get_mut(&id).filter(|machine| machine.run.is_none()) {
             machine.due = Some(Instant::now() + PAUSE);
         }
@@ -78,12 +79,12 @@ pub(crate) fn lose(world: &World, id: u64) -> Option<MemberRole> {
     Some(machine.role)
 }
 
-/// Removes a member, and lets another one join.
+/// Removes a member and joins a new one.
 pub(crate) fn replace(world: &Arc<World>, id: u64, role: MemberRole) {
     let world = Arc::clone(world);
     tokio::spawn(async move {
         admin(&world, Action::Expel(NodeId(id)), &[Reason::ResourceNotFound]).await;
-        // It may be the only voter: it must not be switched off before another one votes.
+        // The member may be the only voter, so keep it running until another one votes.
         while !votes_without(&world, id) {
             tokio::time::sleep(LOOK).await;
         }
@@ -94,13 +95,13 @@ pub(crate) fn replace(world: &Arc<World>, id: u64, role: MemberRole) {
     });
 }
 
-/// Whether whoever leads says that a member does not vote.
+/// Whether the leader's set of voters excludes this member.
 fn votes_without(world: &World, id: u64) -> bool {
     let voters = world.leader().map(|run| run.node.status().voters);
     voters.is_some_and(|voters| !voters.is_empty() && !voters.contains(&NodeId(id)))
 }
 
-/// Whether everyone is there who should be, and as many vote as should.
+/// Whether all planned members exist undamaged, and the planned number of them vote.
 pub(crate) fn is_whole(world: &World) -> bool {
     let voters = world.leader().map_or(0, |run| run.node.status().voters.len() as u64);
     let machines = world.machines.lock();
@@ -110,7 +111,7 @@ pub(crate) fn is_whole(world: &World) -> bool {
         && machines.values().all(is_sound)
 }
 
-/// Admits a member and starts it; returns its number.
+/// Admits a member, starts it, and returns its id.
 pub(crate) async fn join(world: &Arc<World>, role: MemberRole) -> u64 {
     let member = world.new_member(role);
     let mut digest = [0; 32];
@@ -124,7 +125,7 @@ pub(crate) async fn join(world: &Arc<World>, role: MemberRole) -> u64 {
     let done = admin(world, admit, &[Reason::TokenInvalid, Reason::MemberExists]).await;
     let id = match done {
         Some(Answer::Numbered(id)) => id.0,
-        // It was admitted, and the answer was lost.
+        // The member was admitted, but the response was lost.
         _ => loop {
             let state = match world.runs().into_iter().next() {
                 Some(run) => run.life.during(run.node.read()).await,
@@ -148,7 +149,8 @@ pub(crate) async fn join(world: &Arc<World>, role: MemberRole) -> u64 {
     id
 }
 
-/// Asks members until it is done, or was.
+/// Proposes at each member in turn until the action succeeds, or fails with a reason in `done`,
+/// which means that an earlier attempt succeeded.
 async fn admin(world: &World, action: Action, done: &[Reason]) -> Option<Answer> {
     loop {
         for run in world.runs() {

@@ -1,4 +1,4 @@
-//! One run: the cluster is made, things go wrong, things become right again, and all is judged.
+//! One simulation run: create the cluster, inject faults, let it recover, and check the invariants.
 
 use std::cell::Cell;
 use std::collections::{BTreeMap, BTreeSet};
@@ -24,7 +24,7 @@ use crate::plan::{Stream, rng};
 use crate::world::{Run, World, author};
 use crate::{clients, faults, macs, repair, watchers};
 
-/// When everything is in order, the cluster is whole after this time.
+/// Time allowed for the cluster to recover after the faults end.
 const PATIENCE: Duration = Duration::from_secs(60);
 const WATCHERS: u64 = 2;
 
@@ -32,11 +32,10 @@ thread_local! {
     static PANICS: Cell<u64> = const { Cell::new(0) };
 }
 
-/// What came of a run.
 pub(crate) struct Outcome {
     pub(crate) seed: u64,
     pub(crate) violations: Vec<(&'static str, String)>,
-    /// Writes that clients were told are done.
+    /// Number of writes acknowledged to clients.
     pub(crate) acknowledged: u64,
     asked: usize,
     digest: (u64, u64),
@@ -48,7 +47,7 @@ impl Outcome {
         self.violations.iter().map(|(name, _)| *name).collect()
     }
 
-    /// The same for the same seed.
+    /// A one-line summary, identical for runs of the same seed.
     pub(crate) fn summary(&self) -> String {
         format!(
             "{} requests, {} writes acknowledged, revision {}, {} events, trace {:016x}",
@@ -62,7 +61,7 @@ fn count_panics() {
     ONCE.call_once(|| {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
-            // Damaged stores may panic where they are opened, in debug builds.
+            // In debug builds redb may panic when it opens a damaged store.
             if !info.location().is_some_and(|place| place.file().contains("redb-")) {
                 PANICS.with(|count| count.set(count.get() + 1));
                 before(info);
@@ -71,7 +70,7 @@ fn count_panics() {
     });
 }
 
-/// Runs a seed, with a bug if one is asked for.
+/// Runs a seed, optionally with a planted bug.
 pub(crate) fn run(seed: u64, bug: Option<Bug>, tells: bool) -> Outcome {
     play(seed, bug, tells, live)
 }
@@ -137,7 +136,7 @@ async fn live(world: &Arc<World>) {
     faults::run(Arc::clone(world)).await;
     world.trace.event(format_args!("no more faults"));
     faults::end(world);
-    // Clients go on while the cluster becomes whole.
+    // Clients continue while the cluster recovers.
     tokio::time::sleep(Duration::from_secs(3)).await;
     world.workload.end();
     while workload.join_next().await.is_some() {}
@@ -147,7 +146,7 @@ async fn live(world: &Arc<World>) {
     judge(world).await;
 }
 
-/// Makes the cluster: a first member, and others that join it.
+/// Creates the cluster: founds it on one member and joins the others.
 pub(crate) async fn found(world: &Arc<World>) -> bool {
     let first = world.new_member(MemberRole::Gateway);
     let id = first.id.0;
@@ -164,7 +163,7 @@ pub(crate) async fn found(world: &Arc<World>) -> bool {
     until(world, "all are there", |world| all_agree(world, world.plan.voters)).await
 }
 
-/// Looks at everyone now and then.
+/// Periodically checks the site and the log of every running member.
 async fn look(world: Arc<World>) {
     let mut turn = 0_u64;
     loop {
@@ -185,7 +184,7 @@ fn see(world: &World, run: &Run) {
 }
 
 impl World {
-    /// Looks at the log of a member.
+    /// Checks a member's log against the log matching invariant.
     pub(crate) async fn check_log(&self, id: u64, store: &Store, is_closed: bool) {
         let applied = match self.run(id) {
             Some(run) if !is_closed => run.node.status().applied_index,
@@ -193,14 +192,14 @@ impl World {
         };
         let mut log = LogStore::new(store.clone());
         let all = (Bound::Unbounded::<u64>, Bound::Unbounded::<u64>);
-        // A store that has failed says nothing.
+        // A failed store cannot be read.
         let Ok(entries) = log.try_get_log_entries(all).await else { return };
         let verdict = self.observed.lock().logs.sees(id, &entries, applied);
         self.judge(LOG_MATCHING, verdict);
     }
 }
 
-/// Waits for a condition; it is a violation if it does not come about.
+/// Waits for a condition, and records a liveness violation on timeout.
 pub(crate) async fn until(
     world: &World,
     what: &str,
@@ -219,7 +218,8 @@ pub(crate) async fn until(
     }
 }
 
-/// Whether everyone runs, follows the same leader, has applied the same, and the right ones vote.
+/// Checks that all members run, follow one leader, have applied the same index, and agree on the
+/// voters.
 pub(crate) fn all_agree(world: &World, voters: u64) -> Result<(), String> {
     let machines = world.machines.lock();
     let missing = machines.iter().find(|(_, machine)| machine.run.is_none() || machine.is_lost);
@@ -254,7 +254,7 @@ async fn become_whole(world: &Arc<World>) {
     if !until(world, "all agree", |world| all_agree(world, voters)).await {
         return;
     }
-    // Everyone can write, and everyone has it then.
+    // Every member must be able to write, and all must apply those writes.
     for run in world.runs() {
         let action =
             bridge_model::replicated::Action::Begin(bridge_model::replicated::NodeId(run.id));
@@ -281,7 +281,8 @@ async fn stations_settle(world: &Arc<World>) {
         }
         macs_converge::owners(&runs).map(drop)
     };
-    // What moved too often is announced in the next second only, as newer than anybody else could know.
+    // A MAC that moved too often is held down until the next second, and then announced as newer
+    // than any other member's entry.
     for held in [Duration::ZERO, Duration::from_secs(2)] {
         tokio::time::sleep(held).await;
         if let Err(why) = wait(settled, world).await {
@@ -289,7 +290,7 @@ async fn stations_settle(world: &Arc<World>) {
             return;
         }
     }
-    // What happens now is newer than everything, whoever sees it.
+    // A MAC learned now must supersede all earlier entries, on whichever member it is learned.
     let mut draw = rng(world.seed ^ 1, Stream::Stations);
     let runs = world.runs();
     let mut newest = BTreeMap::new();
@@ -320,14 +321,14 @@ async fn wait(
     }
 }
 
-/// Everything that is known only in the end.
+/// Checks the invariants that need the final history.
 async fn judge(world: &Arc<World>) {
     let runs = world.runs();
     for run in &runs {
         see(world, run);
         world.check_log(run.id, &run.store, false).await;
     }
-    // Whoever is furthest has what the cluster has.
+    // The member with the highest revision has the cluster's history.
     let furthest = runs.iter().max_by_key(|run| run.node.state().revision);
     let Some(state) = furthest.map(|run| run.node.state()) else {
         world.violate(LIVENESS, "nobody runs".to_owned());
@@ -343,7 +344,7 @@ async fn judge(world: &Arc<World>) {
     let verdict = world.observed.lock().watches.judge(&records);
     world.judge(WATCH, verdict);
     let last = runs[0].node.state();
-    // Who has not caught up has failed already.
+    // A member that has not caught up was already reported as a liveness violation.
     let is_whole = all_agree(world, world.plan.voters).is_ok();
     for run in &runs {
         if is_whole && run.node.state() != last {

@@ -1,4 +1,4 @@
-//! What happened, in order: a digest of all of it, and the last events in words.
+//! The event trace: a digest of all events, and the most recent ones as text.
 
 use std::collections::VecDeque;
 use std::fmt::Arguments;
@@ -6,7 +6,7 @@ use std::fmt::Arguments;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-/// So many events are told when something is wrong.
+/// Number of recent events printed after a violation.
 const KEPT: usize = 40;
 
 pub(crate) struct Trace {
@@ -27,7 +27,7 @@ impl Trace {
         Self { begin: Instant::now(), tells, inner: Mutex::new(inner) }
     }
 
-    /// Something happened that is worth words.
+    /// Records an event as text and in the digest.
     pub(crate) fn event(&self, words: Arguments<'_>) {
         let line = format!("{:>9.3} {words}", self.begin.elapsed().as_secs_f64());
         if self.tells {
@@ -41,7 +41,7 @@ impl Trace {
         inner.last.push_back(line);
     }
 
-    /// Something happened of which there is too much for words.
+    /// Records a message in the digest only, because messages are too many to print.
     pub(crate) fn octets(&self, octets: &[u8]) {
         let at = self.begin.elapsed().as_nanos() as u64;
         let mut inner = self.inner.lock();

@@ -1,5 +1,5 @@
-//! Watches, as the API keeps them: from a member's states, each time the records since the last one; when
-//! the member dies, at another one from where it was.
+//! Simulated watches. As in the API, a watch follows one member's state and emits the new records.
+//! If that member dies, the watch resumes on another from the same revision.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -10,7 +10,7 @@ use rand::Rng as _;
 use crate::plan::{Stream, rng};
 use crate::world::World;
 
-/// One watch, until the run ends.
+/// Runs one watch until the run ends.
 pub(crate) async fn watcher(world: Arc<World>, number: u64) {
     let mut rng = rng(world.seed, Stream::Watcher(number));
     let mut next = Revision(1);
@@ -22,7 +22,7 @@ pub(crate) async fn watcher(world: Arc<World>, number: u64) {
         }
         let run = runs[rng.random_range(0..runs.len())].clone();
         let mut states = run.node.follow();
-        // Clients go elsewhere now and then.
+        // Switch members now and then, as real clients do.
         let patience = Duration::from_millis(rng.random_range(500..5000));
         let watched = async {
             loop {

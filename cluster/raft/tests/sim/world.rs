@@ -1,4 +1,4 @@
-//! Everything that a run has: machines with their drives and clocks, and what is noted about them.
+//! The state of a run: machines with their disks and clocks, and the observations made of them.
 
 use std::collections::BTreeMap;
 use std::panic::{AssertUnwindSafe, catch_unwind};
@@ -26,10 +26,9 @@ use crate::plan::{Plan, Stream, rng};
 use crate::trace::Trace;
 
 pub(crate) const CLUSTER: ClusterId = ClusterId([7; 16]);
-/// What clocks show when a run begins, in milliseconds.
+/// The wall clock at the start of a run, in milliseconds.
 const EPOCH: u64 = 1_800_000_000_000;
 
-/// One run.
 pub(crate) struct World {
     pub(crate) seed: u64,
     pub(crate) plan: Plan,
@@ -41,30 +40,30 @@ pub(crate) struct World {
     pub(crate) history: Mutex<History>,
     pub(crate) observed: Mutex<Observed>,
     pub(crate) violations: Mutex<Vec<(&'static str, String)>>,
-    /// Clients, watchers and faults last as long.
+    /// The lifetime of the clients, watchers and faults.
     pub(crate) workload: Life,
     disks: Mutex<StdRng>,
     names: Mutex<u64>,
 }
 
-/// A machine: a member's drive and clock, and its program while it runs.
+/// A member's disk and clock, and its process while that runs.
 pub(crate) struct Machine {
     pub(crate) disk: SimDisk,
     pub(crate) role: MemberRole,
-    /// How wrong its clock is, in milliseconds.
+    /// Clock skew in milliseconds.
     pub(crate) skew: Arc<AtomicI64>,
-    /// Only the reserve of its drive is left.
+    /// The disk has only its reserve left.
     pub(crate) is_low: Arc<AtomicBool>,
     pub(crate) run: Option<Run>,
-    /// When it is started, if it does not run; `None`: by hand.
+    /// Time of the next automatic restart; `None` if the scenario restarts the process itself.
     pub(crate) due: Option<Instant>,
-    /// Bits of its drive were turned over.
+    /// Bits on the disk were flipped.
     pub(crate) is_harmed: bool,
-    /// Its store was refused: it is to be replaced.
+    /// The member is marked for replacement.
     pub(crate) is_lost: bool,
 }
 
-/// One run of a member's program. A clone is another handle to the same one.
+/// One process of a member. Clones refer to the same process.
 #[derive(Clone)]
 pub(crate) struct Run {
     pub(crate) id: u64,
@@ -74,10 +73,9 @@ pub(crate) struct Run {
     pub(crate) macs: Arc<Mutex<MacHost>>,
 }
 
-/// How a run ends.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Ending {
-    /// The program is killed.
+    /// The process is killed.
     Killed,
     /// The power fails.
     Crashed,
@@ -107,7 +105,7 @@ impl World {
         })
     }
 
-    /// An invariant does not hold.
+    /// Records the violation of an invariant.
     pub(crate) fn violate(&self, invariant: &'static str, why: String) {
         self.trace.event(format_args!("VIOLATION of {invariant}: {why}"));
         let mut violations = self.violations.lock();
@@ -122,7 +120,7 @@ impl World {
         }
     }
 
-    /// A member sends something.
+    /// Checks a request that a member sends.
     pub(crate) fn sends(&self, from: u64, request: &PeerRequest) {
         let told = self.history.lock().newest();
         let verdicts = self.observed.lock().sends(from, request, told);
@@ -131,7 +129,7 @@ impl World {
         }
     }
 
-    /// A member answers something.
+    /// Checks a response that a member sends.
     pub(crate) fn answers(&self, member: u64, asked: &PeerRequest, answer: &PeerResponse) {
         let verdicts = self.observed.lock().answers(member, asked, answer);
         for (name, why) in verdicts {
@@ -139,7 +137,7 @@ impl World {
         }
     }
 
-    /// A new member of the list, whose number is not known yet.
+    /// A new member with a provisional id. Its admission assigns the real one.
     pub(crate) fn new_member(&self, role: MemberRole) -> Member {
         let mut names = self.names.lock();
         *names += 1;
@@ -168,7 +166,7 @@ impl World {
         self.machines.lock().insert(id, machine);
     }
 
-    /// Whoever runs.
+    /// The running processes.
     pub(crate) fn runs(&self) -> Vec<Run> {
         self.machines.lock().values().filter_map(|machine| machine.run.clone()).collect()
     }
@@ -177,7 +175,7 @@ impl World {
         self.machines.lock().get(&id).and_then(|machine| machine.run.clone())
     }
 
-    /// Who leads, as somebody that runs believes.
+    /// A running member that believes itself the leader.
     pub(crate) fn leader(&self) -> Option<Run> {
         self.runs().into_iter().find(|run| {
             let status = run.node.status();
@@ -185,7 +183,7 @@ impl World {
         })
     }
 
-    /// Starts a member's program.
+    /// Starts a member's process.
     pub(crate) async fn start(
         self: &Arc<Self>,
         id: u64,
@@ -210,14 +208,14 @@ impl World {
             }
             _ => Store::open_on(backend, path, Execution::Inline),
         }));
-        // In a debug build redb asserts what a release build reports.
+        // A debug build of redb panics on damage that a release build reports as an error.
         let opened = opened.unwrap_or_else(|_| {
             let what = "redb panicked".to_owned();
             Err(StoreError::Damaged { path: path.to_owned(), what })
         });
         let store = opened.inspect_err(|why| {
             self.trace.event(format_args!("{id} does not start: {why}"));
-            // Who is refused holds nothing.
+            // Detach the backend of the process that failed to start.
             disk.kill();
             let is_damaged = matches!(why, StoreError::Damaged { .. });
             if is_damaged && !harmed && self.bug != Some(Bug::AcknowledgesBeforeSync) {
@@ -267,7 +265,7 @@ impl World {
         Ok(())
     }
 
-    /// Ends a member's program; it begins again after `pause`.
+    /// Ends a member's process, and schedules its restart after `pause`.
     pub(crate) fn end(&self, id: u64, how: Ending, pause: Option<Duration>) {
         let mut machines = self.machines.lock();
         let Some(machine) = machines.get_mut(&id) else { return };
@@ -281,7 +279,8 @@ impl World {
         }
         self.trace.event(format_args!("{id} is {how:?}, again after {pause:?}"));
         self.observed.lock().ends(id);
-        // What is left of it cannot be seen by anyone.
+        // The node is already cut off from the network and the disk, so its shutdown has no visible
+        // effect.
         tokio::spawn(async move {
             let _ = tokio::time::timeout(Duration::from_secs(20), run.node.stop()).await;
             drop(run.store);

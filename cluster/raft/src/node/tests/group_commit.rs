@@ -1,4 +1,4 @@
-//! Commands that come together share a flush, and none has any effect before it.
+//! Group commit: concurrent commands share a flush, and none takes effect before it.
 
 use std::time::Duration;
 
@@ -11,8 +11,9 @@ use crate::store::Execution;
 
 const CLIENTS: u64 = 16;
 
-/// The only voter, which needs nobody to commit, with a learner. Its disk hangs, and it has taken a
-/// command of each client. Returns whether each is acknowledged.
+/// A sole voter, which commits without acknowledgements, and one learner. The voter's disk hangs
+/// after it has accepted one command from each client. Each task returns whether its command was
+/// acknowledged.
 async fn stalled() -> (Lab, u64, JoinSet<bool>) {
     let timing = Timing { patience: Duration::from_secs(60), ..Timing::default() };
     let mut lab = Lab::on(Execution::Thread, timing).await;
@@ -26,7 +27,7 @@ async fn stalled() -> (Lab, u64, JoinSet<bool>) {
     }
     let has_all = |lab: &Lab| (lab.nodes[&1].status().last_index >= before + CLIENTS).then_some(());
     lab.until("the leader has taken all commands", has_all).await;
-    // Time for what must not happen.
+    // Leave time for a premature apply or replication to show.
     tokio::time::sleep(timing.heartbeat * 4).await;
     (lab, learner, clients)
 }

@@ -1,4 +1,4 @@
-//! A cluster with many members that do not vote; `./scripts/sim --members` chooses how many.
+//! A cluster with many learners. `./scripts/sim --members` sets their number.
 
 use bridge_model::replicated::{LogVersion, Purpose, Token, TokenDigest, WallTime};
 use futures_util::future::join_all;
@@ -7,7 +7,7 @@ use sha2::{Digest as _, Sha256};
 use super::net::member;
 use super::*;
 
-/// Admits them all before any starts, so that each begins from a snapshot.
+/// Admits all hosts before starting any, so that each starts from a snapshot.
 async fn add_hosts(lab: &mut Lab, count: u64) {
     let admit = async |number: u64| {
         let token = TokenDigest(Sha256::digest(number.to_be_bytes()).into());

@@ -1,4 +1,4 @@
-//! A node among others.
+//! Tests of nodes in small clusters.
 
 mod group_commit;
 mod many;
@@ -188,7 +188,7 @@ async fn a_change_without_request_id_whose_answer_is_lost_is_never_sent_twice() 
     let outcome = lab.nodes[&asked].propose(new_bridge("red"), author(), None).await;
     assert_eq!(outcome.unwrap_err().reason, ErrorReason::OutcomeUnknown);
     lab.net.heal();
-    // Had it been sent twice, the second one would have been refused and said so.
+    // A second delivery would have been refused, and the refusal reported.
     lab.until("it arrived once", |lab| has_bridge(&lab.nodes[&asked], "red").then_some(())).await;
     lab.stop().await;
 }
@@ -198,7 +198,7 @@ async fn a_change_with_request_id_survives_the_leader_and_is_made_once() {
     let (mut lab, ids) = Lab::of_three().await;
     let leader = lab.leader().await;
     let asked = ids.into_iter().find(|id| *id != leader).unwrap();
-    // The leader makes the change, but its answer is lost, and then it dies.
+    // The leader applies the change, but its response is lost, and then it dies.
     lab.net.cut(leader, asked);
     let node = lab.nodes[&asked].clone();
     let asking = tokio::spawn(async move {
@@ -379,14 +379,14 @@ async fn a_host_is_not_followed_and_makes_no_members() {
 }
 
 impl Lab {
-    /// Has one member say something to another one.
+    /// Sends a request to member `to` on behalf of member `from`.
     async fn ask(&self, to: u64, from: u64, message: Message) -> Option<Said> {
         let cluster_id = CLUSTER.0.to_vec().into();
         let request = PeerRequest { cluster_id, from, to, message: Some(message) };
         self.nodes[&to].handler().handle(request).await.message
     }
 
-    /// Waits until somebody else leads.
+    /// Waits until a member other than `old` leads.
     async fn leader_other_than(&self, old: u64) -> u64 {
         self.until("another one leads", |lab| {
             let others = lab.nodes.iter().filter(|(id, _)| **id != old);

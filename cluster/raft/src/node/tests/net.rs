@@ -1,4 +1,5 @@
-//! Members on a network that can be cut, on drives that outlive them, in time that is paused.
+//! Test harness: members on a network that can be cut, with disks that survive restarts, on tokio's
+//! paused clock.
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::path::Path;
@@ -23,19 +24,18 @@ use crate::transport::{CallError, Callee, Handler, Transport};
 
 pub(super) const CLUSTER: ClusterId = ClusterId([7; 16]);
 
-/// What is between the members.
 #[derive(Debug, Default)]
 pub(super) struct Net {
     handlers: Mutex<BTreeMap<NodeId, Arc<dyn Handler>>>,
-    /// Messages on these ways are lost.
+    /// Directed links that drop all messages.
     cut: Mutex<BTreeSet<(NodeId, NodeId)>>,
-    /// A member that cannot be elected: its votes are lost.
+    /// A member that cannot be elected, because its vote and pre-vote requests are dropped.
     pub(super) unelectable: Mutex<Option<u64>>,
-    /// How many messages with entries, votes and pre-votes each member has sent.
+    /// Number of messages sent, by member and kind.
     pub(super) sent: Mutex<BTreeMap<(NodeId, &'static str), u64>>,
 }
 
-/// One member's end of it.
+/// One member's endpoint on the network.
 #[derive(Debug)]
 struct End {
     net: Arc<Net>,
@@ -103,7 +103,7 @@ impl Transport for End {
         tokio::time::sleep(Duration::from_millis(1)).await;
         let handler = self.net.handlers.lock().get(&to.node).cloned();
         let Some(handler) = handler else { return unreachable("nobody listens") };
-        // Who is called goes on even if the caller does not wait.
+        // Spawned, so that the handler continues even if the caller times out.
         let answer = tokio::spawn(async move { handler.handle(request).await });
         let Ok(Ok(answer)) = tokio::time::timeout_at(deadline, answer).await else {
             return unreachable("no answer in time");
@@ -117,7 +117,7 @@ impl Transport for End {
     }
 }
 
-/// Several members.
+/// A test cluster.
 pub(super) struct Lab {
     pub(super) net: Arc<Net>,
     pub(super) nodes: BTreeMap<u64, Node>,
@@ -125,7 +125,7 @@ pub(super) struct Lab {
     execution: Execution,
     pub(super) timing: Timing,
     begin: Instant,
-    /// What the wall clocks are ahead, in milliseconds.
+    /// Offset of all wall clocks, in milliseconds.
     pub(super) ahead: Arc<AtomicU64>,
     named: u64,
 }
@@ -182,7 +182,7 @@ impl Lab {
         lab
     }
 
-    /// Three gateways, all of whom vote.
+    /// A cluster of three voting gateways.
     pub(super) async fn of_three() -> (Self, [u64; 3]) {
         let mut lab = Self::new().await;
         let second = lab.join(MemberRole::Gateway).await;
@@ -213,7 +213,7 @@ impl Lab {
         self.nodes.insert(id, node);
     }
 
-    /// The process is killed; its drive stays.
+    /// Kills a member's process and keeps its disk.
     pub(super) async fn kill(&mut self, id: u64) {
         self.net.handlers.lock().remove(&NodeId(id));
         self.disks[&id].kill();
@@ -246,13 +246,13 @@ impl Lab {
         Ok(id.0)
     }
 
-    /// Proposes at whichever member there is.
+    /// Proposes at the current leader.
     pub(super) async fn write(&self, action: Action) -> Result<Proposed, Failure> {
         let leader = self.leader().await;
         self.nodes[&leader].propose(action, author(), None).await
     }
 
-    /// Waits until somebody leads who says so.
+    /// Waits until a member reports itself as the leader.
     pub(super) async fn leader(&self) -> u64 {
         self.until("somebody leads", |lab| {
             lab.nodes.iter().find(|(id, node)| leads(&node.status(), **id)).map(|(id, _)| *id)
@@ -283,7 +283,7 @@ impl Lab {
         .await
     }
 
-    /// Waits for a condition, for a minute of paused time at most.
+    /// Waits up to a minute of virtual time for a condition.
     pub(super) async fn until<T>(&self, what: &str, mut met: impl FnMut(&Self) -> Option<T>) -> T {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {

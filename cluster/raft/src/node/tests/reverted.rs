@@ -1,4 +1,4 @@
-//! A leader that has gone back in time, and uses the ids of its entries again.
+//! Tests with a leader that restarts from an older disk and reuses log ids.
 
 use bridge_model::replicated::MemberRole;
 
@@ -44,7 +44,7 @@ async fn a_disk_of_the_only_voter_stops_taking_changes_beside_the_grown_cluster(
     lab.kill(1).await;
     lab.write(new_bridge("red")).await.unwrap();
 
-    // Until it reaches the others, it cannot know better.
+    // An isolated member cannot detect that its disk is stale.
     lab.net.isolate(1, [second, witness]);
     lab.disks.insert(1, SimDisk::from_image(image));
     lab.begin(1, None).await;

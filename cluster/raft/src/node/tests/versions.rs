@@ -1,4 +1,4 @@
-//! Members of different releases.
+//! Tests of clusters with members of different releases.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -15,7 +15,8 @@ use proto::v1::ErrorReason;
 use super::net::{Lab, author, new_bridge};
 use crate::transport::Handler;
 
-/// Answers as release 0.1.0 does where the two differ. `./scripts/soak upgrade` runs the real one.
+/// Emulates release 0.1.0 where it differs from this one. `./scripts/soak upgrade` tests the real
+/// release.
 #[derive(Debug)]
 struct OldRelease(Arc<dyn Handler>);
 
@@ -177,7 +178,7 @@ async fn a_host_that_is_admitted_but_not_running_yet_counts_with_its_release() {
 #[tokio::test(start_paused = true)]
 async fn an_old_release_cannot_join_while_the_version_is_being_raised_or_later() {
     let mut lab = Lab::new().await;
-    // The leader waits for this one's answer, and the old host asks meanwhile.
+    // The leader waits for this member's version, while the old host tries to join.
     lab.admit(MemberRole::Host, LogVersion::V2).await.unwrap();
     let leader = lab.nodes[&1].clone();
     let raising = tokio::spawn(async move { leader.propose(feature(), author(), None).await });

@@ -1,8 +1,8 @@
-//! A member never goes back on a vote, not even over a crash; so no two leaders have a majority each for
-//! the same leadership. And who is elected has everything that was acknowledged.
+//! Election safety: a member never retracts a vote, even across a crash, so no two leaders win the
+//! same leadership. A new leader has every acknowledged entry.
 //!
-//! A leadership is a term and a member: openraft orders them, and a vote for a higher one takes back the
-//! lower one, of the same term too.
+//! A leadership is a pair of term and member. openraft orders these pairs, and a vote for a higher
+//! one supersedes a lower one, even within a term.
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -13,7 +13,7 @@ type Leadership = (u64, u64);
 
 #[derive(Debug, Default)]
 pub(crate) struct Elections {
-    /// The highest leadership that each member has voted for or obeyed.
+    /// The highest leadership that each member has voted for or followed.
     promised: BTreeMap<u64, Leadership>,
     /// Leaderships that were won.
     won: BTreeSet<Leadership>,
@@ -40,7 +40,8 @@ impl Elections {
                 if !self.won.insert(leadership) {
                     return Ok(());
                 }
-                // The first message of a leader: its blank entry is behind everything.
+                // This is the leader's first message, and its blank entry follows all earlier
+                // entries.
                 let previous = append.previous.map(|id| id.index);
                 let last = append.entries.last().map(|entry| entry.index).or(previous);
                 if last.is_some_and(|last| last < told) && !append.entries.is_empty() {

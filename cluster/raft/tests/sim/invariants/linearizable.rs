@@ -1,8 +1,9 @@
-//! Writes and reads are as if each happened at one moment between its question and its answer.
+//! Linearizability: each write and read appears to take effect at one instant between its request
+//! and its response.
 //!
-//! The order of the writes need not be searched for: each has a revision. With that order given, what is
-//! left to decide is exact: every operation gets the earliest place in the order that it may have, and
-//! none may come before one that had been answered when it was asked.
+//! Revisions give the order of the writes, so the check is exact and needs no search. Each
+//! operation gets the earliest position that it can have, and none may precede an operation that
+//! completed before it began.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -16,7 +17,7 @@ struct Model {
     after: BTreeMap<u64, Links>,
 }
 
-/// What the model says to a change.
+/// The model's response to a change.
 #[derive(PartialEq, Eq)]
 enum Verdict {
     Changes(Links),
@@ -45,7 +46,7 @@ fn ask(links: &Links, what: &What) -> Verdict {
     if after == *links { Verdict::Unchanged } else { Verdict::Changes(after) }
 }
 
-/// What a record did to the links.
+/// Applies a history record to the links.
 fn replay(links: &mut Links, record: &Record) -> Result<(), String> {
     for change in &record.objects {
         let bridge = |object: &Option<Object>| match object {
@@ -70,7 +71,7 @@ fn replay(links: &mut Links, record: &Record) -> Result<(), String> {
 }
 
 impl Model {
-    /// The links at a revision: as the newest one up to it left them.
+    /// The links as of `revision`.
     fn at(&self, revision: u64) -> &Links {
         self.after.range(..=revision).next_back().map(|(_, links)| links).unwrap()
     }
@@ -85,7 +86,7 @@ impl Model {
     }
 }
 
-/// Decides whether a history is linearizable, with the records that the cluster has in the end.
+/// Checks that the history is linearizable, given the cluster's final records.
 pub(crate) fn judge(history: &History, records: &[Arc<Record>]) -> Result<(), String> {
     let ops: BTreeMap<&str, &Op> = history.ops.iter().map(|op| (op.name.as_str(), op)).collect();
     let mut model = Model { after: BTreeMap::from([(0, Links::new())]) };
@@ -107,14 +108,14 @@ pub(crate) fn judge(history: &History, records: &[Arc<Record>]) -> Result<(), St
     }
     let mut order: Vec<&Op> = history.ops.iter().collect();
     order.sort_by_key(|op| op.asked);
-    // The answers that came so far: when, and at which place their operation is at least.
+    // For each completed operation: the time of its response, and its earliest position.
     let mut answered: Vec<(u64, u64)> = Vec::new();
     for op in order {
         let before = answered.iter().filter(|(when, _)| *when < op.asked).map(|(_, place)| *place);
         let first = before.max().unwrap_or(0);
         if let Some(place) = place(&model, &made, op, first)?
             && let Some((when, told)) = &op.told
-            // Of what nobody knows, it is not known either that it was before something.
+            // An operation with an unknown outcome may take effect later, so it orders nothing.
             && *told != Told::Unknown
         {
             answered.push((*when, place));
@@ -123,7 +124,7 @@ pub(crate) fn judge(history: &History, records: &[Arc<Record>]) -> Result<(), St
     Ok(())
 }
 
-/// The place of an operation that must not be before `first`, or why it has none.
+/// The position of an operation, which must not be before `first`, or the reason why it has none.
 fn place(
     model: &Model,
     made: &BTreeMap<&str, u64>,

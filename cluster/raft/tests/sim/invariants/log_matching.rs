@@ -1,5 +1,5 @@
-//! Two logs that have an entry of the same leader at the same place have the same entry there and the same
-//! before it; and what one member has applied at a place, no member ever has otherwise.
+//! Log matching: two logs with the same log id have the same entry there and the same entries
+//! before it. No member ever applies a different entry at an index than another member did.
 
 use std::collections::BTreeMap;
 use std::hash::{DefaultHasher, Hash as _, Hasher as _};
@@ -8,14 +8,14 @@ use cluster_raft::types::convert::Entry;
 use cluster_raft::types::entry::entry_to_proto;
 use prost::Message as _;
 
-/// Term and member of the leader that made an entry.
+/// Term and member of the leader that created an entry.
 type Leader = (u64, u64);
 
 #[derive(Debug, Default)]
 pub(crate) struct Logs {
-    /// By place and leader: a digest of the entry, and the leader of the one before it.
+    /// By index and leader: a digest of the entry, and the leader of the preceding entry.
     entries: BTreeMap<(u64, Leader), (u64, Option<Leader>)>,
-    /// Who made the entry that was applied at a place.
+    /// The leader of the entry that was applied at each index.
     applied: BTreeMap<u64, Leader>,
 }
 
@@ -30,7 +30,7 @@ fn digest(entry: &Entry) -> u64 {
 }
 
 impl Logs {
-    /// A member has this log, of which it has applied everything up to `applied`.
+    /// Checks a member's log, which it has applied up to `applied`.
     pub(crate) fn sees(&mut self, member: u64, log: &[Entry], applied: u64) -> Result<(), String> {
         let mut before: Option<&Entry> = None;
         for entry in log {
@@ -44,7 +44,7 @@ impl Logs {
             if *known != digest {
                 return Err(format!("{member} has another entry at {place:?}"));
             }
-            // What is before the first entry is purged.
+            // The predecessor of the first entry is unknown, because it has been purged.
             if let (Some(known), Some(before)) = (&known_before, before.map(leader))
                 && *known != before
             {

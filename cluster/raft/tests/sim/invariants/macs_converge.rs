@@ -1,12 +1,12 @@
-//! When the network is whole, every member has every station behind the same member: the one that has it
-//! behind a port of its own.
+//! MAC convergence: once the network has healed, all members agree on the owner of each MAC, and
+//! the owner has it on a local port.
 
 use std::collections::BTreeMap;
 
 use crate::macs::STATIONS;
 use crate::world::Run;
 
-/// Who has each station, if all agree.
+/// The owner of each MAC, if all members agree.
 pub(crate) fn owners(runs: &[Run]) -> Result<BTreeMap<u64, u64>, String> {
     let mut owners = BTreeMap::new();
     for mac in 1..=STATIONS {

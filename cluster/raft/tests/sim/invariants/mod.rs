@@ -1,4 +1,4 @@
-//! What must be true, one file each.
+//! The invariants, one per file.
 
 pub(crate) mod election_safety;
 pub(crate) mod linearizable;
@@ -25,10 +25,10 @@ pub(crate) const WATCH: &str = "watch without gap";
 pub(crate) const LIVENESS: &str = "liveness";
 pub(crate) const PANIC: &str = "no panic";
 
-/// What is wrong: the invariant, and the words.
+/// Violations, as the invariant's name and a description.
 pub(crate) type Verdicts = Vec<(&'static str, String)>;
 
-/// What invariants remember of a run.
+/// The state that the invariant checks keep during a run.
 #[derive(Debug, Default)]
 pub(crate) struct Observed {
     pub(crate) elections: Elections,
@@ -38,13 +38,13 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
-    /// A member sends something; `told` is the newest revision that was acknowledged.
+    /// Checks a request that a member sends. `told` is the newest acknowledged revision.
     pub(crate) fn sends(&mut self, from: u64, request: &PeerRequest, told: u64) -> Verdicts {
         let verdict = self.elections.sends(from, request, told);
         verdict.err().map(|why| (ELECTION_SAFETY, why)).into_iter().collect()
     }
 
-    /// A member answers something.
+    /// Checks a response that a member sends.
     pub(crate) fn answers(
         &mut self,
         member: u64,
@@ -55,7 +55,7 @@ impl Observed {
         verdict.err().map(|why| (ELECTION_SAFETY, why)).into_iter().collect()
     }
 
-    /// A member's program has ended.
+    /// Records that a member's process has ended.
     pub(crate) fn ends(&mut self, member: u64) {
         self.sites.ends(member);
     }

@@ -1,4 +1,5 @@
-//! What a client was told is done is in the history of the site, as it was asked, for ever.
+//! Durability: every acknowledged change stays in the site's history, at the revision reported to
+//! its client.
 
 use std::sync::Arc;
 
@@ -6,7 +7,7 @@ use bridge_model::replicated::Record;
 
 use crate::history::{History, Told};
 
-/// Compares what clients were told with the history that the cluster has in the end.
+/// Compares the clients' acknowledgements with the cluster's final history.
 pub(crate) fn judge(history: &History, records: &[Arc<Record>]) -> Result<(), String> {
     for op in &history.ops {
         let Some((_, Told::Done(revision))) = op.told else { continue };

@@ -1,5 +1,6 @@
-//! A VLAN of a gateway goes to one bridge: the site of every member keeps every limit at every revision,
-//! and is the same as that of any other member at the same revision. Nobody's site goes back.
+//! Site validity: a gateway's VLAN links to one bridge, and every member's site meets all
+//! constraints at every revision. Members have the same site at the same revision, and a running
+//! member's revision never decreases.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -11,12 +12,12 @@ use crate::history::links_of;
 #[derive(Debug, Default)]
 pub(crate) struct Sites {
     by_revision: BTreeMap<u64, Arc<Replicated>>,
-    /// What each member that runs had last.
+    /// The last revision seen on each running member.
     last: BTreeMap<u64, u64>,
 }
 
 impl Sites {
-    /// A member has this state.
+    /// Checks a member's current state.
     pub(crate) fn sees(&mut self, member: u64, state: &Arc<Replicated>) -> Result<(), String> {
         let revision = state.revision.0;
         let last = self.last.insert(member, revision).unwrap_or(0);
@@ -44,7 +45,7 @@ impl Sites {
         Ok(())
     }
 
-    /// A member's program has ended: it may begin again with an older state.
+    /// Forgets a member's revision, because it may restart with an older state.
     pub(crate) fn ends(&mut self, member: u64) {
         self.last.remove(&member);
     }

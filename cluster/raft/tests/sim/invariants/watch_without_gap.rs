@@ -1,4 +1,4 @@
-//! Who watches sees every change once, in order, wherever it goes on watching.
+//! A watch delivers every change once and in order, even when it resumes on another member.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -15,7 +15,7 @@ impl Watches {
         self.seen.entry(watcher).or_default().push(Arc::clone(record));
     }
 
-    /// Whether every watch has come to the end.
+    /// Whether every watch has reached `revision`.
     pub(crate) fn reached(&self, revision: u64) -> bool {
         let reached = |seen: &Vec<Arc<Record>>| {
             seen.last().is_some_and(|record| record.revision.0 >= revision)
@@ -23,7 +23,7 @@ impl Watches {
         !self.seen.is_empty() && self.seen.values().all(reached)
     }
 
-    /// Compares what was seen with the history that the cluster has in the end.
+    /// Compares the records that each watch delivered with the cluster's final history.
     pub(crate) fn judge(&self, records: &[Arc<Record>]) -> Result<(), String> {
         for (watcher, seen) in &self.seen {
             let wrong = seen.iter().zip(records).position(|(seen, record)| seen != record);
