@@ -27,24 +27,24 @@ struct Inner {
 
 impl Contact {
     /// Records a request or response from a member.
-    pub(crate) fn heard(&self, from: NodeId) {
+    pub(crate) fn record_contact(&self, from: NodeId) {
         self.inner.lock().heard.insert(from, Instant::now());
     }
 
     /// Records that this node accepted a leader's message or granted a vote.
-    pub(crate) fn led(&self) {
+    pub(crate) fn record_leader_contact(&self) {
         self.inner.lock().leader = Some(Instant::now());
     }
 
     /// Records that a follower acknowledged a message that was sent at `sent`.
-    pub(crate) fn followed(&self, by: NodeId, sent: Instant) {
+    pub(crate) fn record_ack(&self, by: NodeId, sent: Instant) {
         let mut inner = self.inner.lock();
         let last = inner.followed.entry(by).or_insert(sent);
         *last = (*last).max(sent);
     }
 
     /// Records that a member refused this node's log and follows another leader.
-    pub(crate) fn note_rival(&self) {
+    pub(crate) fn record_rival(&self) {
         self.inner.lock().has_rival = true;
     }
 
@@ -62,7 +62,7 @@ impl Contact {
     }
 
     /// Whether a leader was heard from within `span`.
-    pub(crate) fn is_led(&self, span: Duration) -> bool {
+    pub(crate) fn has_heard_leader(&self, span: Duration) -> bool {
         self.last_leader().is_some_and(|at| at.elapsed() <= span)
     }
 

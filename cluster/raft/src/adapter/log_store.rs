@@ -28,10 +28,10 @@ impl LogStore {
 
     /// Whether the entry is a command that this member is appending as the current leader.
     fn is_own_command(&self, entry: &Entry) -> bool {
-        let maker = entry.log_id.leader_id;
+        let leader = entry.log_id.leader_id;
         matches!(entry.payload, EntryPayload::Normal(_))
-            && self.store.identity().is_some_and(|own| own.node.0 == maker.node_id)
-            && matches!(self.store.vote(), Ok(Some(vote)) if vote.leader_id == maker)
+            && self.store.identity().is_some_and(|own| own.node.0 == leader.node_id)
+            && matches!(self.store.vote(), Ok(Some(vote)) if vote.leader_id == leader)
     }
 }
 
@@ -50,11 +50,11 @@ impl FlushedLog {
     }
 }
 
-fn reading(why: &StoreError) -> StorageError<u64> {
+fn read_error(why: &StoreError) -> StorageError<u64> {
     StorageIOError::read_logs(why).into()
 }
 
-fn writing(why: &StoreError) -> StorageError<u64> {
+fn write_error(why: &StoreError) -> StorageError<u64> {
     StorageIOError::write_logs(why).into()
 }
 
@@ -63,7 +63,7 @@ impl RaftLogReader<TypeConfig> for LogStore {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, StorageError<u64>> {
-        self.store.entries(range).map_err(|why| reading(&why))
+        self.store.entries(range).map_err(|why| read_error(&why))
     }
 }
 
@@ -72,7 +72,7 @@ impl RaftLogReader<TypeConfig> for FlushedLog {
         &mut self,
         range: RB,
     ) -> Result<Vec<Entry>, StorageError<u64>> {
-        self.flushed(self.0.entries(range)).await.map_err(|why| reading(&why))
+        self.flushed(self.0.entries(range)).await.map_err(|why| read_error(&why))
     }
 
     async fn limited_get_log_entries(
@@ -80,7 +80,7 @@ impl RaftLogReader<TypeConfig> for FlushedLog {
         start: u64,
         end: u64,
     ) -> Result<Vec<Entry>, StorageError<u64>> {
-        self.flushed(self.0.some_entries(start, end)).await.map_err(|why| reading(&why))
+        self.flushed(self.0.entry_batch(start, end)).await.map_err(|why| read_error(&why))
     }
 }
 
@@ -88,7 +88,8 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     type LogReader = FlushedLog;
 
     async fn get_log_state(&mut self) -> Result<LogState<TypeConfig>, StorageError<u64>> {
-        let (last_purged_log_id, last_log_id) = self.store.ends().map_err(|why| reading(&why))?;
+        let (last_purged_log_id, last_log_id) =
+            self.store.ends().map_err(|why| read_error(&why))?;
         Ok(LogState { last_purged_log_id, last_log_id })
     }
 
@@ -108,16 +109,16 @@ impl RaftLogStorage<TypeConfig> for LogStore {
         // Demoted to a candidate, it must win a new election, and its first entry then establishes
         // the commit index.
         let own = self.store.identity().map(|identity| identity.node.0);
-        let stands = |vote: &Vote| Some(vote.leader_id.node_id) == own;
-        Ok(vote.map(|vote| if stands(&vote) { Vote { committed: false, ..vote } } else { vote }))
+        let is_own = |vote: &Vote| Some(vote.leader_id.node_id) == own;
+        Ok(vote.map(|vote| if is_own(&vote) { Vote { committed: false, ..vote } } else { vote }))
     }
 
     async fn save_committed(&mut self, committed: Option<LogId>) -> Result<(), StorageError<u64>> {
-        self.store.save_committed(committed).map_err(|why| writing(&why))
+        self.store.save_committed(committed).map_err(|why| write_error(&why))
     }
 
     async fn read_committed(&mut self) -> Result<Option<LogId>, StorageError<u64>> {
-        self.store.committed().map_err(|why| reading(&why))
+        self.store.committed().map_err(|why| read_error(&why))
     }
 
     async fn append<I>(
@@ -131,21 +132,21 @@ impl RaftLogStorage<TypeConfig> for LogStore {
     {
         let entries: Vec<Entry> = entries.into_iter().collect();
         if !entries.is_empty() && entries.iter().all(|entry| self.is_own_command(entry)) {
-            self.store.append_ahead(entries).map_err(|why| writing(&why))?;
+            self.store.append_ahead(entries).map_err(|why| write_error(&why))?;
             callback.log_io_completed(Ok(()));
             return Ok(());
         }
         let done = |outcome: Result<(), StoreError>| {
             callback.log_io_completed(outcome.map_err(io::Error::other));
         };
-        self.store.append(entries, done).map_err(|why| writing(&why))
+        self.store.append(entries, done).map_err(|why| write_error(&why))
     }
 
     async fn truncate(&mut self, from: LogId) -> Result<(), StorageError<u64>> {
-        self.store.truncate(from).map_err(|why| writing(&why))
+        self.store.truncate(from).map_err(|why| write_error(&why))
     }
 
     async fn purge(&mut self, upto: LogId) -> Result<(), StorageError<u64>> {
-        self.store.purge(upto).map_err(|why| writing(&why))
+        self.store.purge(upto).map_err(|why| write_error(&why))
     }
 }

@@ -34,10 +34,10 @@ use crate::types::entry::entry_to_proto;
 use crate::types::{Peer, TypeConfig};
 
 /// An append request larger than this is split into several.
-const APPEND_OCTETS: usize = 4 << 20;
+const APPEND_BYTES: usize = 4 << 20;
 
 /// The lowest link speed that timeouts allow for, in bytes per second.
-const SLOWEST: u64 = 512 << 10;
+const MIN_BYTES_PER_SECOND: u64 = 512 << 10;
 
 /// State shared by all connections of a node.
 pub(crate) struct Links {
@@ -50,7 +50,7 @@ pub(crate) struct Links {
     /// Interval between heartbeats.
     pub(crate) heartbeat: Duration,
     /// Timeout of a small message.
-    pub(crate) patience: Duration,
+    pub(crate) base_timeout: Duration,
 }
 
 impl fmt::Debug for Links {
@@ -69,7 +69,7 @@ pub(crate) enum LinkError {
     Peer { callee: Callee, error: cluster::PeerError },
     /// The response does not match the kind of request.
     #[error("{0} answered with an unexpected kind of message")]
-    Nonsense(Callee),
+    UnexpectedResponse(Callee),
     #[error("this member is stepping down as leader and sends nothing")]
     Muted,
 }
@@ -88,36 +88,36 @@ impl Links {
             message: Some(message),
         };
         let response = self.transport.call(callee, request, limit).await?;
-        self.contact.heard(callee.node);
+        self.contact.record_contact(callee.node);
         match response.message {
             Some(peer_response::Message::Error(error)) => {
                 if error.reason() == cluster::peer_error::Reason::Stopped && error.leader != 0 {
-                    self.contact.note_rival();
+                    self.contact.record_rival();
                 }
                 Err(LinkError::Peer { callee: callee.clone(), error })
             }
             Some(message) => Ok(message),
-            None => Err(LinkError::Nonsense(callee.clone())),
+            None => Err(LinkError::UnexpectedResponse(callee.clone())),
         }
     }
 
     /// Sends a heartbeat: an empty append request.
-    pub(crate) async fn beat(&self, callee: &Callee, vote: cluster::Vote) {
+    pub(crate) async fn send_heartbeat(&self, callee: &Callee, vote: cluster::Vote) {
         let message = peer_request::Message::Append(cluster::AppendRequest {
             vote: Some(vote),
             ..Default::default()
         });
         let sent = Instant::now();
-        let limit = self.patience;
+        let limit = self.base_timeout;
         let answer = self.call(callee, message, limit).await;
         if let Ok(peer_response::Message::Append(answer)) = answer
             && answer.outcome() != cluster::append_response::Outcome::HigherVote
         {
-            self.contact.followed(callee.node, sent);
+            self.contact.record_ack(callee.node, sent);
         }
     }
 
-    fn muted(&self) -> bool {
+    fn is_muted(&self) -> bool {
         self.muted.load(Ordering::Relaxed)
     }
 }
@@ -163,37 +163,38 @@ impl Link {
         vote: cluster::Vote,
         limit: Duration,
     ) -> Result<peer_response::Message, LinkError> {
-        if self.links.muted() {
+        if self.links.is_muted() {
             return Err(LinkError::Muted);
         }
         let callee = self.callee(lane);
-        let beside = async {
+        let heartbeats = async {
             loop {
                 tokio::time::sleep(self.links.heartbeat).await;
-                if !self.links.muted() {
-                    self.links.beat(&self.callee(Lane::Control), vote).await;
+                if !self.links.is_muted() {
+                    self.links.send_heartbeat(&self.callee(Lane::Control), vote).await;
                 }
             }
         };
         tokio::select! {
             biased;
             answer = self.links.call(&callee, message, limit) => answer,
-            () = beside => Err(LinkError::Nonsense(callee)),
+            () = heartbeats => Err(LinkError::UnexpectedResponse(callee)),
         }
     }
 
     /// Converts the vote in a response to `own`. If it names this member as the leader of a later
     /// term, a reverted disk has lost that term. The vote is then marked uncommitted, or openraft
     /// would resume leading without the entries.
-    fn answered_vote(&self, answered: cluster::Vote, own: Vote) -> Vote {
+    fn convert_response_vote(&self, answered: cluster::Vote, own: Vote) -> Vote {
         let is_lost = answered.node == self.links.node.0 && answered.term > own.leader_id.term;
         vote_from_proto(cluster::Vote { committed: answered.committed && !is_lost, ..answered })
     }
 
     /// The timeout of a message of this size.
-    fn limit(&self, octets: usize) -> Duration {
-        let octets = u64::try_from(octets).unwrap_or(u64::MAX);
-        self.links.patience + Duration::from_millis(octets.saturating_mul(1000) / SLOWEST)
+    fn timeout_for(&self, bytes: usize) -> Duration {
+        let bytes = u64::try_from(bytes).unwrap_or(u64::MAX);
+        self.links.base_timeout
+            + Duration::from_millis(bytes.saturating_mul(1000) / MIN_BYTES_PER_SECOND)
     }
 }
 
@@ -217,18 +218,18 @@ impl RaftNetwork<TypeConfig> for Link {
             committed: rpc.leader_commit.as_ref().map(log_id_to_proto),
             previous_at_ms: rpc.prev_log_id.and_then(|id| self.store.command_time(id)),
         };
-        let octets = request.encoded_len();
-        if octets > APPEND_OCTETS && rpc.entries.len() > 1 {
+        let bytes = request.encoded_len();
+        if bytes > APPEND_BYTES && rpc.entries.len() > 1 {
             let half = u64::try_from(rpc.entries.len() / 2).unwrap_or(1);
             return Err(PayloadTooLarge::new_entries_hint(half).into());
         }
         let sent = Instant::now();
         let message = peer_request::Message::Append(request);
-        let limit = self.limit(octets);
+        let limit = self.timeout_for(bytes);
         let answer = self.call_as_leader(Lane::Control, message, vote, limit).await;
         let answer = answer.map_err(|error| unreachable(&error))?;
         let peer_response::Message::Append(answer) = answer else {
-            return Err(unreachable(&LinkError::Nonsense(self.callee(Lane::Control))));
+            return Err(unreachable(&LinkError::UnexpectedResponse(self.callee(Lane::Control))));
         };
         let outcome = match (answer.outcome(), answer.vote) {
             (cluster::append_response::Outcome::Success, _) => AppendEntriesResponse::Success,
@@ -241,11 +242,17 @@ impl RaftNetwork<TypeConfig> for Link {
             (cluster::append_response::Outcome::HigherVote, Some(higher))
                 if vote_from_proto(higher) > rpc.vote =>
             {
-                return Ok(AppendEntriesResponse::HigherVote(self.answered_vote(higher, rpc.vote)));
+                return Ok(AppendEntriesResponse::HigherVote(
+                    self.convert_response_vote(higher, rpc.vote),
+                ));
             }
-            _ => return Err(unreachable(&LinkError::Nonsense(self.callee(Lane::Control)))),
+            _ => {
+                return Err(unreachable(&LinkError::UnexpectedResponse(
+                    self.callee(Lane::Control),
+                )));
+            }
         };
-        self.links.contact.followed(self.node, sent);
+        self.links.contact.record_ack(self.node, sent);
         Ok(outcome)
     }
 
@@ -283,8 +290,8 @@ impl RaftNetwork<TypeConfig> for Link {
             peer_response::Message::Snapshot(cluster::SnapshotResponse {
                 vote: Some(vote),
                 ..
-            }) => Ok(InstallSnapshotResponse { vote: self.answered_vote(vote, rpc.vote) }),
-            _ => Err(unreachable(&LinkError::Nonsense(self.callee(Lane::Bulk)))),
+            }) => Ok(InstallSnapshotResponse { vote: self.convert_response_vote(vote, rpc.vote) }),
+            _ => Err(unreachable(&LinkError::UnexpectedResponse(self.callee(Lane::Bulk)))),
         }
     }
 
@@ -298,7 +305,7 @@ impl RaftNetwork<TypeConfig> for Link {
             last: rpc.last_log_id.as_ref().map(log_id_to_proto),
         });
         let callee = self.callee(Lane::Control);
-        let answer = self.links.call(&callee, message, self.links.patience).await;
+        let answer = self.links.call(&callee, message, self.links.base_timeout).await;
         match answer.map_err(|error| unreachable(&error))? {
             peer_response::Message::Vote(cluster::VoteResponse {
                 vote: Some(vote),
@@ -308,7 +315,7 @@ impl RaftNetwork<TypeConfig> for Link {
                 let last = last.map(log_id_from_proto);
                 Ok(VoteResponse::new(vote_from_proto(vote), last, granted))
             }
-            _ => Err(unreachable(&LinkError::Nonsense(callee))),
+            _ => Err(unreachable(&LinkError::UnexpectedResponse(callee))),
         }
     }
 

@@ -32,7 +32,7 @@ pub struct StateMachine {
     store: Store,
     now: View,
     states: watch::Sender<Arc<Replicated>>,
-    places: watch::Sender<StateAt>,
+    applied_state: watch::Sender<StateAt>,
 }
 
 /// The contents of a snapshot, not yet encoded.
@@ -57,12 +57,12 @@ impl StateMachine {
     /// The snapshot is malformed, or the store has failed.
     pub fn new(store: Store) -> Result<Self, StoreError> {
         let now = match store.snapshot()? {
-            Some(snapshot) => View::of(&snapshot.data, snapshot.last, &snapshot.membership)
+            Some(snapshot) => View::decode(&snapshot.data, snapshot.last, &snapshot.membership)
                 .map_err(|why| store.faults().of_malformed("the snapshot", why))?,
             None => View::default(),
         };
-        let places = watch::Sender::new(now.place());
-        Ok(Self { states: watch::Sender::new(Arc::clone(&now.state)), places, store, now })
+        let applied_state = watch::Sender::new(now.state_at());
+        Ok(Self { states: watch::Sender::new(Arc::clone(&now.state)), applied_state, store, now })
     }
 
     /// Subscribes to the state, updated whenever it may have changed.
@@ -72,19 +72,19 @@ impl StateMachine {
 
     /// Subscribes to the state and its index, updated whenever entries are applied.
     pub fn follow_places(&self) -> watch::Receiver<StateAt> {
-        self.places.subscribe()
+        self.applied_state.subscribe()
     }
 
     fn publish(&self, is_changed: bool) {
         if is_changed {
             self.states.send_replace(Arc::clone(&self.now.state));
         }
-        self.places.send_replace(self.now.place());
+        self.applied_state.send_replace(self.now.state_at());
     }
 }
 
 impl View {
-    fn of(
+    fn decode(
         data: &[u8],
         applied: Option<LogId>,
         membership: &MembershipAt,
@@ -95,7 +95,7 @@ impl View {
         Ok(Self { state: Arc::new(state), applied, membership: membership.clone() })
     }
 
-    fn place(&self) -> StateAt {
+    fn state_at(&self) -> StateAt {
         let index = self.applied.map_or(0, |id| id.index);
         StateAt { index, state: Arc::clone(&self.state) }
     }
@@ -124,7 +124,7 @@ impl View {
     }
 }
 
-fn for_openraft(snapshot: &Snapshot) -> openraft::Snapshot<TypeConfig> {
+fn to_openraft_snapshot(snapshot: &Snapshot) -> openraft::Snapshot<TypeConfig> {
     openraft::Snapshot {
         meta: SnapshotMeta {
             last_log_id: snapshot.last,
@@ -140,11 +140,11 @@ impl RaftSnapshotBuilder<TypeConfig> for Builder {
         &mut self,
     ) -> Result<openraft::Snapshot<TypeConfig>, StorageError<u64>> {
         let view = self.view.clone();
-        let snapshot = self.store.aside(move || Arc::new(view.snapshot())).await;
+        let snapshot = self.store.run_blocking(move || Arc::new(view.snapshot())).await;
         let snapshot = snapshot.map_err(|why| StorageIOError::read_state_machine(&why))?;
         let saved = self.store.save_snapshot(Arc::clone(&snapshot)).await;
         saved.map_err(|why| StorageIOError::write_snapshot(None, &why))?;
-        Ok(for_openraft(&snapshot))
+        Ok(to_openraft_snapshot(&snapshot))
     }
 }
 
@@ -190,13 +190,16 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
         let signature = || Some(meta.signature());
         let data = snapshot.into_inner();
         let (applied, membership) = (meta.last_log_id, meta.last_membership.clone());
-        let decoded = self.store.aside(move || (View::of(&data, applied, &membership), data)).await;
+        let decoded = self
+            .store
+            .run_blocking(move || (View::decode(&data, applied, &membership), data))
+            .await;
         let decoded = decoded.and_then(|(now, data)| {
             let malformed = |why| self.store.faults().of_malformed("the leader's snapshot", why);
             Ok((now.map_err(malformed)?, data))
         });
         let (now, data) = decoded.map_err(|why| {
-            self.store.give_up_waiting(&why);
+            self.store.fail_queued_writes(&why);
             StorageIOError::read_snapshot(signature(), &why)
         })?;
         let stored = Snapshot {
@@ -215,8 +218,8 @@ impl RaftStateMachine<TypeConfig> for StateMachine {
     async fn get_current_snapshot(
         &mut self,
     ) -> Result<Option<openraft::Snapshot<TypeConfig>>, StorageError<u64>> {
-        let there = self.store.snapshot();
-        let there = there.map_err(|why| StorageIOError::read_snapshot(None, &why))?;
-        Ok(there.map(|snapshot| for_openraft(&snapshot)))
+        let stored = self.store.snapshot();
+        let stored = stored.map_err(|why| StorageIOError::read_snapshot(None, &why))?;
+        Ok(stored.map(|snapshot| to_openraft_snapshot(&snapshot)))
     }
 }

@@ -41,12 +41,12 @@ impl StoreBuilder<TypeConfig, LogStore, StateMachine, tempfile::TempDir> for InF
 }
 
 #[test]
-fn openraft_is_content_with_the_store_that_writes_on_the_caller() {
+fn inline_store_passes_openraft_suite() {
     Suite::test_all(InMemory).unwrap();
 }
 
 #[test]
-fn openraft_is_content_with_the_store_that_writes_on_its_thread() {
+fn threaded_store_passes_openraft_suite() {
     Suite::test_all(InFile).unwrap();
 }
 
@@ -81,23 +81,23 @@ fn begin(index: u64) -> Entry {
 }
 
 #[test]
-fn a_command_survives_the_way_to_the_disk_and_back() {
+fn command_entry_round_trips() {
     let entry = found(3);
     assert_eq!(entry_from_proto(entry_to_proto(&entry)).as_ref(), Ok(&entry));
 }
 
 #[tokio::test]
-async fn the_state_is_told_when_it_changed_and_survives_in_a_snapshot() {
+async fn state_is_published_and_restored_from_snapshot() {
     let disk = SimDisk::new();
     let store = open(&disk);
     let mut machine = StateMachine::new(store.clone()).unwrap();
-    let (mut states, places) = (machine.follow(), machine.follow_places());
+    let (mut states, applied_state) = (machine.follow(), machine.follow_places());
     let answers = machine.apply([found(1), begin(2)]).await.unwrap();
     assert_eq!(answers.last().and_then(|applied| applied.answer.clone()), Some(Answer::Done));
     assert!(states.has_changed().unwrap());
     let state = Arc::clone(&states.borrow_and_update());
     assert_eq!(state.cluster, ClusterId([7; 16]));
-    assert_eq!(places.borrow().index, 2);
+    assert_eq!(applied_state.borrow().index, 2);
 
     let mut builder = machine.get_snapshot_builder().await;
     machine.apply([begin(3)]).await.unwrap();
@@ -125,14 +125,14 @@ async fn the_state_is_told_when_it_changed_and_survives_in_a_snapshot() {
 }
 
 #[tokio::test]
-async fn a_snapshot_that_makes_no_sense_is_refused_and_changes_nothing() {
+async fn malformed_snapshot_is_rejected_without_effect() {
     let disk = SimDisk::new();
     let mut machine = StateMachine::new(open(&disk)).unwrap();
     machine.apply([found(1)]).await.unwrap();
     let mut snapshot = machine.get_snapshot_builder().await.build_snapshot().await.unwrap();
     snapshot.meta.last_log_id = Some(LogId::new(CommittedLeaderId::new(1, 1), 9));
-    let nonsense = Box::new(std::io::Cursor::new(vec![0xff; 40]));
-    assert!(machine.install_snapshot(&snapshot.meta, nonsense).await.is_err());
+    let garbage = Box::new(std::io::Cursor::new(vec![0xff; 40]));
+    assert!(machine.install_snapshot(&snapshot.meta, garbage).await.is_err());
     assert_eq!(machine.follow_places().borrow().index, 1);
     let kept = machine.get_current_snapshot().await.unwrap().unwrap();
     assert_eq!(kept.meta.last_log_id.map(|id| id.index), Some(1));

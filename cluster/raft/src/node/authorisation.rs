@@ -11,7 +11,7 @@ use proto::v1::ErrorReason;
 use super::shared::Shared;
 
 /// Whether only current or prospective voters may send this message.
-pub(super) fn is_of_voters(message: &Message) -> bool {
+pub(super) fn is_voter_only(message: &Message) -> bool {
     matches!(
         message,
         Message::Append(_)
@@ -93,7 +93,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn a_host_changes_the_site_and_speaks_for_itself_and_no_more() {
+    fn host_may_propose_only_site_changes_and_its_own_updates() {
         let me = NodeId(7);
         let phase = RotationPhase::Trust;
         let done = |member| Action::Rotate(Box::new(RotationStep::Done { member, id: 1, phase }));

@@ -23,11 +23,11 @@ use crate::types::entry::{entry_from_proto, entry_to_proto};
 use crate::types::{Payload, codec};
 
 /// How long a member holds a fetch request for entries that it does not have yet.
-const HOLD: Duration = Duration::from_secs(1);
+const FETCH_HOLD: Duration = Duration::from_secs(1);
 /// Timeout of a call. The response may carry the whole state.
-const LIMIT: Duration = Duration::from_secs(10);
+const CALL_TIMEOUT: Duration = Duration::from_secs(10);
 /// Delay before polling a member again that had nothing new.
-const PAUSE: Duration = Duration::from_millis(50);
+const POLL_DELAY: Duration = Duration::from_millis(50);
 
 /// Access to the log without a store or a running node.
 #[derive(Debug)]
@@ -45,11 +45,11 @@ impl Diskless {
             loop {
                 let request = peer_request::Message::Fetch(FetchRequest { after: known.index });
                 if let Some(peer_response::Message::Fetch(answer)) = self.call(&peer, request).await
-                    && let Some(next) = advance(known, answer)
+                    && let Some(next) = apply_fetched(known, answer)
                 {
                     return next;
                 }
-                tokio::time::sleep(PAUSE).await;
+                tokio::time::sleep(POLL_DELAY).await;
             }
         });
         polls.collect::<FuturesUnordered<_>>().next().await
@@ -97,12 +97,12 @@ impl Diskless {
             to: peer.node.0,
             message: Some(message),
         };
-        self.transport.call(peer, request, LIMIT).await.ok()?.message
+        self.transport.call(peer, request, CALL_TIMEOUT).await.ok()?.message
     }
 }
 
 /// Applies a fetch response to `known`. Returns `None` if it is malformed or has nothing new.
-fn advance(known: &StateAt, answer: FetchResponse) -> Option<StateAt> {
+fn apply_fetched(known: &StateAt, answer: FetchResponse) -> Option<StateAt> {
     if answer.state_index > known.index {
         let state = codec::decode_state(&cluster::State::decode(answer.state).ok()?).ok()?;
         return Some(StateAt { index: answer.state_index, state: Arc::new(state) });
@@ -122,21 +122,23 @@ impl Shared {
     pub(super) async fn fetch(&self, after: u64) -> Result<FetchResponse, StoreError> {
         let first = after.saturating_add(1);
         // A member that has refused a leader cannot tell whether its history is the cluster's.
-        if !self.applied_at(first, Instant::now() + HOLD).await || self.has_refused_leader() {
+        if !self.wait_until_applied(first, Instant::now() + FETCH_HOLD).await
+            || self.has_refused_leader()
+        {
             return Ok(FetchResponse::default());
         }
-        let entries = self.store.some_entries(first, self.applied() + 1)?;
+        let entries = self.store.entry_batch(first, self.applied() + 1)?;
         if entries.first().is_some_and(|entry| entry.log_id.index == first) {
             let entries = entries.iter().map(entry_to_proto).collect();
             return Ok(FetchResponse { entries, ..FetchResponse::default() });
         }
-        let turn = Arc::clone(&self.encoding).lock_owned().await;
-        let place = self.places.borrow().clone();
+        let permit = Arc::clone(&self.encoding).lock_owned().await;
+        let applied = self.applied_state.borrow().clone();
         let encode = move || {
-            let _turn = turn;
-            let state = codec::encode_state(&place.state).encode_to_vec().into();
-            FetchResponse { entries: Vec::new(), state, state_index: place.index }
+            let _permit = permit;
+            let state = codec::encode_state(&applied.state).encode_to_vec().into();
+            FetchResponse { entries: Vec::new(), state, state_index: applied.index }
         };
-        self.store.aside(encode).await
+        self.store.run_blocking(encode).await
     }
 }

@@ -42,7 +42,7 @@ impl Shared {
         let index = match refusals.terms.get(&leader) {
             Some(&(refused, index)) if refused == term => index,
             _ => {
-                let Some(index) = self.store.contradiction(log) else { return Ok(()) };
+                let Some(index) = self.store.find_contradiction(log) else { return Ok(()) };
                 tracing::error!(%leader, term, index, "refusing a leader whose log contradicts this member's: a voter has gone back to an older disk");
                 refusals.terms.insert(leader, (term, index));
                 index
@@ -53,7 +53,7 @@ impl Shared {
     }
 
     /// Records that a leader's log equals this member's up to `index`.
-    pub(super) fn note_agreement(&self, index: u64) {
+    pub(super) fn record_agreement(&self, index: u64) {
         if index >= self.applied() {
             self.refusals.lock().unresolved = None;
         }
@@ -80,7 +80,7 @@ impl Shared {
             );
         }
         let Refusal { leader, index, at } = self.refusals.lock().unresolved?;
-        if at.elapsed() < self.doubt() * 2 {
+        if at.elapsed() < self.quorum_timeout() * 2 {
             return None;
         }
         let state = self.state();

@@ -21,100 +21,100 @@ use crate::transport::Lane;
 use crate::types::convert::log_id_to_proto;
 
 /// Maximum number of times that the election timeout is doubled.
-const LONGEST_DOUBLED: u32 = 3;
+const MAX_DOUBLINGS: u32 = 3;
 
 /// Runs the election timer until the node stops.
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut rng = StdRng::seed_from_u64(shared.seed ^ shared.node.0.rotate_left(32));
-    let mut tries = 0;
-    let mut patience = draw(&shared, &mut rng, tries);
+    let mut attempts = 0;
+    let mut timeout = draw_timeout(&shared, &mut rng, attempts);
     let mut begin = shared.started;
     loop {
         let metrics = shared.metrics();
         if metrics.running_state.is_err() {
             return;
         }
-        match standing(&shared, &metrics) {
-            Standing::No => {
-                shared.settle(shared.timing.election_min).await;
+        match eligibility(&shared, &metrics) {
+            Eligibility::Ineligible => {
+                shared.wait_for_role_change(shared.timing.election_min).await;
                 begin = Instant::now();
-                tries = 0;
+                attempts = 0;
             }
-            Standing::Alone => {
+            Eligibility::SoleVoter => {
                 // A standalone host takes this path at every start, so the election is not logged.
-                stand(&shared).await;
-                shared.settle(shared.timing.election_min).await;
+                trigger_election(&shared).await;
+                shared.wait_for_role_change(shared.timing.election_min).await;
             }
-            Standing::IfUnled => {
-                let sign = shared.contact.last_leader();
-                let due = sign.map_or(begin, |at| at.max(begin)) + patience;
+            Eligibility::AfterTimeout => {
+                let last_contact = shared.contact.last_leader();
+                let due = last_contact.map_or(begin, |at| at.max(begin)) + timeout;
                 if Instant::now() < due {
                     tokio::time::sleep_until(due).await;
                     continue;
                 }
-                tries = if sign.is_some_and(|at| at >= begin) { 0 } else { tries };
-                if would_win(&shared, &metrics).await && !is_led_since(&shared, due) {
+                attempts = if last_contact.is_some_and(|at| at >= begin) { 0 } else { attempts };
+                if run_pre_vote(&shared, &metrics).await && !has_heard_leader_since(&shared, due) {
                     elect(&shared).await;
-                    tries += 1;
+                    attempts += 1;
                 }
                 begin = Instant::now();
-                patience = draw(&shared, &mut rng, tries);
+                timeout = draw_timeout(&shared, &mut rng, attempts);
             }
         }
     }
 }
 
 /// Whether this member may start an election.
-enum Standing {
+enum Eligibility {
     /// The member is the leader, is not a voter, or could not store its vote.
-    No,
+    Ineligible,
     /// The member is the only voter and needs no pre-vote.
-    Alone,
+    SoleVoter,
     /// The member may start one after the election timeout.
-    IfUnled,
+    AfterTimeout,
 }
 
-fn standing(shared: &Shared, metrics: &Metrics) -> Standing {
+fn eligibility(shared: &Shared, metrics: &Metrics) -> Eligibility {
     let membership = metrics.membership_config.membership();
     let voters: BTreeSet<u64> = membership.voter_ids().collect();
     if metrics.state == ServerState::Leader
         || !voters.contains(&shared.node.0)
         || shared.is_disk_hung()
     {
-        return Standing::No;
+        return Eligibility::Ineligible;
     }
     let state = shared.state();
     if state.members.expelled().any(|id| id == shared.node) {
-        return Standing::No;
+        return Eligibility::Ineligible;
     }
-    if voters.len() == 1 { Standing::Alone } else { Standing::IfUnled }
+    if voters.len() == 1 { Eligibility::SoleVoter } else { Eligibility::AfterTimeout }
 }
 
 /// Draws the next election timeout, doubled for each failed election. Elections take longer on
 /// overloaded hosts, and the next candidate must not interrupt one that is in progress.
-fn draw(shared: &Shared, rng: &mut StdRng, tries: u32) -> Duration {
+fn draw_timeout(shared: &Shared, rng: &mut StdRng, attempts: u32) -> Duration {
     let (min, max) = (shared.timing.election_min, shared.timing.election_max);
-    rng.random_range(min..=max.max(min)) * (1 << tries.min(LONGEST_DOUBLED)) + shared.slack()
+    rng.random_range(min..=max.max(min)) * (1 << attempts.min(MAX_DOUBLINGS)) + shared.slack()
 }
 
-fn is_led_since(shared: &Shared, moment: Instant) -> bool {
+fn has_heard_leader_since(shared: &Shared, moment: Instant) -> bool {
     shared.contact.last_leader().is_some_and(|at| at >= moment)
 }
 
 /// Starts an election without a pre-vote.
 pub(super) async fn elect(shared: &Shared) {
     tracing::info!(node = %shared.node, "standing for election");
-    stand(shared).await;
+    trigger_election(shared).await;
 }
 
-async fn stand(shared: &Shared) {
+async fn trigger_election(shared: &Shared) {
     if let Err(error) = shared.raft.trigger().elect().await {
         tracing::warn!(%error, "cannot stand for election");
     }
 }
 
 /// Sends a pre-vote request to every other voter, and returns whether a quorum grants it.
-async fn would_win(shared: &Shared, metrics: &Metrics) -> bool {
+async fn run_pre_vote(shared: &Shared, metrics: &Metrics) -> bool {
     let membership = metrics.membership_config.membership();
     let sets = membership.get_joint_config();
     let last = shared.raft.data_metrics().borrow().last_log;

@@ -55,7 +55,9 @@ impl Shared {
         // The entry itself needs no newer version, so members can still be downgraded afterwards.
         if bytes > V1_ENTRY_BYTES && self.state().log_version < LogVersion::V2 {
             let condition = " while a member runs release 0.1.0 or does not answer";
-            self.survey(LogVersion::V2).await.map_err(|_| too_large(V1_ENTRY_BYTES, condition))?;
+            self.check_members_support(LogVersion::V2)
+                .await
+                .map_err(|_| too_large(V1_ENTRY_BYTES, condition))?;
         }
         Ok(())
     }

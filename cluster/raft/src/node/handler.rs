@@ -10,15 +10,15 @@ use openraft::ServerState;
 use openraft::error::{InstallSnapshotError, RaftError};
 use openraft::raft::{AppendEntriesResponse, VoteResponse};
 use proto::cluster::peer_error::Reason;
-use proto::cluster::peer_request::Message as Asked;
-use proto::cluster::peer_response::Message as Said;
+use proto::cluster::peer_request::Message as Request;
+use proto::cluster::peer_response::Message as Response;
 use proto::cluster::{self, PeerError, PeerRequest, PeerResponse, admin_request};
 use proto::failure::Failure;
 use proto::replicated;
 use proto::v1::ErrorReason;
 use tokio::time::Instant;
 
-use super::propose::{Attempt, unknown};
+use super::propose::{Attempt, outcome_unknown_error};
 use super::shared::Shared;
 use super::{authorisation, validate};
 use crate::store::LeaderLog;
@@ -30,7 +30,7 @@ pub(super) struct PeerHandler {
     shared: Arc<Shared>,
 }
 
-type Answered = Result<Said, PeerError>;
+type Answered = Result<Response, PeerError>;
 
 fn error(reason: Reason, message: impl Into<String>) -> PeerError {
     PeerError { reason: reason.into(), message: message.into(), leader: 0 }
@@ -50,11 +50,11 @@ fn malformed(from: u64) -> impl Fn(Malformed) -> PeerError {
 #[tonic::async_trait]
 impl Handler for PeerHandler {
     async fn handle(&self, request: PeerRequest) -> PeerResponse {
-        let answered = match self.admit(&request) {
-            Ok(()) => self.answer(request.from, request.message).await,
+        let answered = match self.authorise(&request) {
+            Ok(()) => self.dispatch(request.from, request.message).await,
             Err(error) => Err(error),
         };
-        let message = answered.unwrap_or_else(Said::Error);
+        let message = answered.unwrap_or_else(Response::Error);
         PeerResponse { message: Some(message) }
     }
 }
@@ -65,7 +65,7 @@ impl PeerHandler {
     }
 
     /// Checks that the request is addressed to this member and comes from an authorised one.
-    fn admit(&self, request: &PeerRequest) -> Result<(), PeerError> {
+    fn authorise(&self, request: &PeerRequest) -> Result<(), PeerError> {
         let shared = &self.shared;
         if shared.is_stopping() {
             return Err(error(Reason::Stopped, "this member is stopping"));
@@ -87,18 +87,18 @@ impl PeerHandler {
             let message = format!("{from} is not a member of cluster {}", shared.links.cluster);
             return Err(error(Reason::WrongSender, message));
         }
-        if let Some(why) = shared.fatal() {
+        if let Some(why) = shared.fatal_error() {
             return Err(error(Reason::Stopped, why));
         }
-        if request.message.as_ref().is_some_and(authorisation::is_of_voters)
+        if request.message.as_ref().is_some_and(authorisation::is_voter_only)
             && !shared.may_vote(from)
         {
             tracing::warn!(%from, "a non-voting member sent a consensus message");
             return Err(error(Reason::WrongSender, format!("{from} does not vote")));
         }
-        shared.contact.heard(from);
+        shared.contact.record_contact(from);
         // openraft blocks on the disk, and would queue consensus messages without bound.
-        if request.message.as_ref().is_some_and(authorisation::is_of_voters)
+        if request.message.as_ref().is_some_and(authorisation::is_voter_only)
             && shared.is_disk_hung()
         {
             return Err(error(Reason::Stopped, "this member's disk does not answer"));
@@ -106,24 +106,27 @@ impl PeerHandler {
         Ok(())
     }
 
-    async fn answer(&self, from: u64, message: Option<Asked>) -> Answered {
+    async fn dispatch(&self, from: u64, message: Option<Request>) -> Answered {
         match message {
-            Some(Asked::Append(request)) => self.append(from, request).await,
-            Some(Asked::Vote(request)) => self.vote(from, request).await,
-            Some(Asked::PreVote(request)) => Ok(self.pre_vote(&request)),
-            Some(Asked::Snapshot(request)) => self.snapshot(from, request).await,
-            Some(Asked::Propose(request)) => self.propose(from, request).await,
-            Some(Asked::ReadIndex(_)) => self.read_index().await,
-            Some(Asked::Elect(request)) => self.elect(from, request).await,
-            Some(Asked::Hash(request)) => self.hash(request).await,
-            Some(Asked::Admin(request)) => self.admin(from, request).await,
-            Some(Asked::Fetch(request)) => {
-                self.shared.fetch(request.after).await.map(Said::Fetch).map_err(|why| stopped(&why))
+            Some(Request::Append(request)) => self.append(from, request).await,
+            Some(Request::Vote(request)) => self.vote(from, request).await,
+            Some(Request::PreVote(request)) => Ok(self.pre_vote(&request)),
+            Some(Request::Snapshot(request)) => self.snapshot(from, request).await,
+            Some(Request::Propose(request)) => self.propose(from, request).await,
+            Some(Request::ReadIndex(_)) => self.read_index().await,
+            Some(Request::Elect(request)) => self.elect(from, request).await,
+            Some(Request::Hash(request)) => self.hash(request).await,
+            Some(Request::Admin(request)) => self.admin(from, request).await,
+            Some(Request::Fetch(request)) => self
+                .shared
+                .fetch(request.after)
+                .await
+                .map(Response::Fetch)
+                .map_err(|why| stopped(&why)),
+            Some(Request::Version(_)) => {
+                Ok(Response::Version(cluster::VersionResponse { log_version: replicated::VERSION }))
             }
-            Some(Asked::Version(_)) => {
-                Ok(Said::Version(cluster::VersionResponse { log_version: replicated::VERSION }))
-            }
-            Some(Asked::Gossip(_)) | None => {
+            Some(Request::Gossip(_)) | None => {
                 Err(error(Reason::Malformed, "the node does not answer this"))
             }
         }
@@ -138,13 +141,13 @@ impl PeerHandler {
         let log = LeaderLog::of_append(&request);
         let request = validate::append(request, from, self.term(), applied);
         let request = request.map_err(malformed(from))?;
-        self.shared.check_history(&log).map_err(|why| self.refusal(from, &why))?;
+        self.shared.check_history(&log).map_err(|why| self.divergence_error(from, &why))?;
         let answer = self.shared.raft.append_entries(request).await;
         let mut response = cluster::AppendResponse::default();
         match answer.map_err(|why| stopped(&why))? {
             AppendEntriesResponse::Success => {
                 if let Some(last) = log.last() {
-                    self.shared.note_agreement(last.index);
+                    self.shared.record_agreement(last.index);
                 }
                 response.set_outcome(cluster::append_response::Outcome::Success);
             }
@@ -161,32 +164,33 @@ impl PeerHandler {
             }
         }
         if response.outcome() != cluster::append_response::Outcome::HigherVote {
-            self.shared.contact.led();
+            self.shared.contact.record_leader_contact();
         }
-        Ok(Said::Append(response))
+        Ok(Response::Append(response))
     }
 
     /// The error for a leader whose log has diverged. It names the current leader if a majority of
     /// several voters follows that one.
-    fn refusal(&self, from: u64, why: &str) -> PeerError {
-        let has_majority = self.is_content() && self.shared.voter_count() > 1;
+    fn divergence_error(&self, from: u64, why: &str) -> PeerError {
+        let has_majority = self.has_live_leader() && self.shared.voter_count() > 1;
         let leader = self.shared.metrics().current_leader.filter(|id| has_majority && *id != from);
         PeerError { leader: leader.unwrap_or_default(), ..stopped(&why) }
     }
 
     /// Whether this member has recently heard from a leader, or is a leader with a quorum.
-    fn is_content(&self) -> bool {
+    fn has_live_leader(&self) -> bool {
         let shared = &self.shared;
         let metrics = shared.metrics();
         if metrics.state == ServerState::Leader {
             return shared.leads();
         }
-        metrics.current_leader.is_some() && shared.contact.is_led(shared.timing.election_min)
+        metrics.current_leader.is_some()
+            && shared.contact.has_heard_leader(shared.timing.election_min)
     }
 
     async fn vote(&self, from: u64, request: cluster::VoteRequest) -> Answered {
         let request = validate::candidate(request, from, self.term()).map_err(malformed(from))?;
-        let answer = if self.is_content() {
+        let answer = if self.has_live_leader() {
             let vote = self.shared.metrics().vote;
             let last = self.shared.raft.data_metrics().borrow().last_log;
             VoteResponse::new(vote, last, false)
@@ -194,31 +198,33 @@ impl PeerHandler {
             self.shared.raft.vote(request).await.map_err(|why| stopped(&why))?
         };
         if answer.vote_granted {
-            self.shared.contact.led();
+            self.shared.contact.record_leader_contact();
         }
-        Ok(Said::Vote(cluster::VoteResponse {
+        Ok(Response::Vote(cluster::VoteResponse {
             vote: Some(vote_to_proto(&answer.vote)),
             granted: answer.vote_granted,
             last: answer.last_log_id.as_ref().map(log_id_to_proto),
         }))
     }
 
-    fn pre_vote(&self, request: &cluster::PreVoteRequest) -> Said {
+    fn pre_vote(&self, request: &cluster::PreVoteRequest) -> Response {
         // A stale term is no reason to refuse: the candidate learns the newer term in the real
         // election.
         let last = request.last.map(log_id_from_proto);
         let own = self.shared.raft.data_metrics().borrow().last_log;
-        let granted = last >= own && !self.is_content();
-        Said::PreVote(cluster::PreVoteResponse { granted })
+        let granted = last >= own && !self.has_live_leader();
+        Response::PreVote(cluster::PreVoteResponse { granted })
     }
 
     async fn snapshot(&self, from: u64, request: cluster::SnapshotRequest) -> Answered {
         let request = validate::snapshot(request, from, self.term()).map_err(malformed(from))?;
         let log = LeaderLog::of_snapshot(request.vote, request.meta.last_log_id);
         self.shared.check_history(&log).map_err(|why| stopped(&why))?;
-        if let Some(expected) = self.gap(&request.meta.snapshot_id, request.offset, &request.data) {
+        if let Some(expected) =
+            self.find_gap(&request.meta.snapshot_id, request.offset, &request.data)
+        {
             let vote = self.shared.metrics().vote;
-            return Ok(Said::Snapshot(cluster::SnapshotResponse {
+            return Ok(Response::Snapshot(cluster::SnapshotResponse {
                 vote: Some(vote_to_proto(&vote)),
                 expected_offset: Some(expected),
             }));
@@ -227,7 +233,7 @@ impl PeerHandler {
         let response = match self.shared.raft.install_snapshot(request).await {
             Ok(response) => {
                 if response.vote <= vote {
-                    self.shared.contact.led();
+                    self.shared.contact.record_leader_contact();
                 }
                 let vote = Some(vote_to_proto(&response.vote));
                 cluster::SnapshotResponse { vote, expected_offset: None }
@@ -238,22 +244,22 @@ impl PeerHandler {
             }
             Err(RaftError::Fatal(why)) => return Err(stopped(&why)),
         };
-        Ok(Said::Snapshot(response))
+        Ok(Response::Snapshot(response))
     }
 
     /// Returns the offset to resume from if this chunk would leave a gap. Requiring chunks in order
     /// bounds memory by the bytes received, not by the offset that the sender claims.
-    fn gap(&self, id: &str, offset: u64, data: &[u8]) -> Option<u64> {
+    fn find_gap(&self, id: &str, offset: u64, data: &[u8]) -> Option<u64> {
         let mut incoming = self.shared.incoming.lock();
         if incoming.id != id {
             id.clone_into(&mut incoming.id);
-            incoming.octets = 0;
+            incoming.bytes = 0;
         }
-        if offset > incoming.octets {
+        if offset > incoming.bytes {
             return Some(0);
         }
         let end = offset.saturating_add(u64::try_from(data.len()).unwrap_or(u64::MAX));
-        incoming.octets = incoming.octets.max(end);
+        incoming.bytes = incoming.bytes.max(end);
         None
     }
 
@@ -264,19 +270,19 @@ impl PeerHandler {
             .map_err(|why| error(Reason::Malformed, why.to_string()))?;
         if let Err(refused) = self.shared.check_proposal(NodeId(from), &command.action) {
             let answer = Some(cluster::Answer::refused(&refused));
-            return Ok(Said::Propose(cluster::ProposeResponse { answer }));
+            return Ok(Response::Propose(cluster::ProposeResponse { answer }));
         }
         let deadline = Instant::now() + self.shared.timing.patience;
         let answer = match self.shared.write(command, deadline).await {
             Attempt::Answered(Ok((index, answer))) => cluster::Answer::new(index, &answer),
             Attempt::Answered(Err(failure)) => cluster::Answer::refused(&failure),
-            Attempt::Lost => cluster::Answer::refused(&unknown()),
-            Attempt::NotTaken => return Err(self.not_leader()),
+            Attempt::Lost => cluster::Answer::refused(&outcome_unknown_error()),
+            Attempt::NotTaken => return Err(self.not_leader_error()),
         };
-        Ok(Said::Propose(cluster::ProposeResponse { answer: Some(answer) }))
+        Ok(Response::Propose(cluster::ProposeResponse { answer: Some(answer) }))
     }
 
-    fn not_leader(&self) -> PeerError {
+    fn not_leader_error(&self) -> PeerError {
         let leader = self.shared.leader().filter(|leader| *leader != self.shared.node);
         PeerError {
             leader: leader.map_or(0, |leader| leader.0),
@@ -287,8 +293,8 @@ impl PeerHandler {
     async fn read_index(&self) -> Answered {
         let deadline = Instant::now() + self.shared.timing.patience;
         match self.shared.own_read_index(deadline).await {
-            Some(index) => Ok(Said::ReadIndex(cluster::ReadIndexResponse { index })),
-            None => Err(self.not_leader()),
+            Some(index) => Ok(Response::ReadIndex(cluster::ReadIndexResponse { index })),
+            None => Err(self.not_leader_error()),
         }
     }
 
@@ -298,8 +304,8 @@ impl PeerHandler {
         if self.shared.metrics().current_leader != Some(from) {
             return Err(error(Reason::WrongSender, "only the leader may ask for an election"));
         }
-        if self.shared.stand_at_once(last).await {
-            Ok(Said::Elect(cluster::ElectResponse {}))
+        if self.shared.elect_when_caught_up(last).await {
+            Ok(Response::Elect(cluster::ElectResponse {}))
         } else {
             Err(error(Reason::Malformed, "this member does not have the whole log"))
         }
@@ -312,13 +318,13 @@ impl PeerHandler {
             .own_hash(request.index, limit)
             .await
             .map_err(|why| error(Reason::Malformed, why))?;
-        Ok(Said::Hash(cluster::HashResponse { index, sha256: hash.to_vec().into() }))
+        Ok(Response::Hash(cluster::HashResponse { index, sha256: hash.to_vec().into() }))
     }
 
     async fn admin(&self, from: u64, request: cluster::AdminRequest) -> Answered {
         let shared = &self.shared;
-        if !shared.leads() || shared.handing_over.load(Ordering::Relaxed) {
-            return Err(self.not_leader());
+        if !shared.leads() || shared.is_transferring.load(Ordering::Relaxed) {
+            return Err(self.not_leader_error());
         }
         let leader = match request.step {
             Some(admin_request::Step::Reconcile(_)) => {
@@ -331,14 +337,14 @@ impl PeerHandler {
             }
             Some(admin_request::Step::TransferTo(to)) => {
                 let deadline = Instant::now() + shared.timing.patience + Duration::from_secs(1);
-                shared.hand_over((to != 0).then_some(NodeId(to)), deadline).await
+                shared.transfer_as_leader((to != 0).then_some(NodeId(to)), deadline).await
             }
             Some(admin_request::Step::Renew(_) | admin_request::Step::NewCaKeys(_)) => {
                 return Err(error(Reason::Malformed, "the node does not answer this"));
             }
             None => return Err(error(Reason::Malformed, "no step is given")),
         };
-        Ok(Said::Admin(match leader {
+        Ok(Response::Admin(match leader {
             Ok(leader) => {
                 cluster::AdminResponse { leader: leader.0, ..cluster::AdminResponse::default() }
             }

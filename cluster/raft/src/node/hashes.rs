@@ -26,7 +26,7 @@ impl Shared {
         let mut attempt = 1;
         loop {
             let index = self.read_index(deadline).await?;
-            let answers = self.hashes_from(index).await;
+            let answers = self.collect_hashes(index).await;
             let newest = answers.values().flatten().map(|(index, _)| *index).max().unwrap_or(index);
             let agree = answers.values().flatten().all(|(index, _)| *index == newest);
             if agree || attempt == ATTEMPTS || Instant::now() >= deadline {
@@ -47,10 +47,13 @@ impl Shared {
         }
     }
 
-    async fn hashes_from(&self, index: u64) -> BTreeMap<NodeId, Result<(u64, [u8; 32]), String>> {
+    async fn collect_hashes(
+        &self,
+        index: u64,
+    ) -> BTreeMap<NodeId, Result<(u64, [u8; 32]), String>> {
         let state = self.state();
         let limit = self.timing.patience / 2;
-        let asked = state.members.iter().map(|member| member.id).map(|id| async move {
+        let requests = state.members.iter().map(|member| member.id).map(|id| async move {
             if id == self.node {
                 return (id, self.own_hash(index, limit).await);
             }
@@ -69,7 +72,7 @@ impl Shared {
             };
             (id, answer)
         });
-        join_all(asked).await.into_iter().collect()
+        join_all(requests).await.into_iter().collect()
     }
 
     /// The hash of the local state at `index` or later.
@@ -78,18 +81,18 @@ impl Shared {
         index: u64,
         limit: Duration,
     ) -> Result<(u64, [u8; 32]), String> {
-        if !self.applied_at(index, Instant::now() + limit).await {
+        if !self.wait_until_applied(index, Instant::now() + limit).await {
             return Err(format!("it has not reached index {index} yet"));
         }
         // The encoding is as large as the state, so run one at a time, off the async threads.
         let busy = || "it is busy with other hash requests".to_owned();
-        let turn = tokio::time::timeout(limit, Arc::clone(&self.encoding).lock_owned()).await;
-        let turn = turn.map_err(|_| busy())?;
-        let place = self.places.borrow().clone();
-        let hashed = self.store.aside(move || {
-            let _turn = turn;
-            let octets = encode_state(&place.state).encode_to_vec();
-            (place.index, Sha256::digest(octets).into())
+        let permit = tokio::time::timeout(limit, Arc::clone(&self.encoding).lock_owned()).await;
+        let permit = permit.map_err(|_| busy())?;
+        let applied = self.applied_state.borrow().clone();
+        let hashed = self.store.run_blocking(move || {
+            let _permit = permit;
+            let bytes = encode_state(&applied.state).encode_to_vec();
+            (applied.index, Sha256::digest(bytes).into())
         });
         hashed.await.map_err(|why| why.to_string())
     }

@@ -25,28 +25,28 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut silent_until: Option<Instant> = None;
     let mut heard_at = Instant::now();
     let (mut unflushed, mut flushed_at) = (None, Instant::now());
-    let mut beats = JoinSet::new();
-    for turn in 0_u64.. {
+    let mut heartbeats = JoinSet::new();
+    for iteration in 0_u64.. {
         tokio::time::sleep(shared.timing.heartbeat).await;
         let metrics = shared.metrics();
         if metrics.running_state.is_err() {
             return;
         }
         if shared.leader().is_some() {
-            *shared.led_until.lock() = Instant::now();
+            *shared.leader_known_at.lock() = Instant::now();
         }
-        let handing_over = shared.handing_over.load(Ordering::Relaxed);
+        let is_transferring = shared.is_transferring.load(Ordering::Relaxed);
         if metrics.state != ServerState::Leader {
             *shared.leading_since.lock() = None;
             silent_until = None;
             heard_at = Instant::now();
-            if !handing_over {
+            if !is_transferring {
                 shared.links.muted.store(false, Ordering::Relaxed);
             }
             continue;
         }
         shared.leading_since.lock().get_or_insert_with(Instant::now);
-        if handing_over {
+        if is_transferring {
             heard_at = Instant::now();
             continue;
         }
@@ -57,7 +57,7 @@ pub(super) async fn run(shared: Arc<Shared>) {
             heard_at = Instant::now();
             // Only a commit in its own term shows that the majority has this leader's log.
             if metrics.last_applied.is_some_and(|id| id.leader_id == metrics.vote.leader_id) {
-                shared.note_agreement(shared.applied());
+                shared.record_agreement(shared.applied());
             }
         }
         silent_until = match silent_until {
@@ -67,9 +67,9 @@ pub(super) async fn run(shared: Arc<Shared>) {
                 heard_at = Instant::now();
                 None
             }
-            None if heard_at.elapsed() > shared.doubt() => {
+            None if heard_at.elapsed() > shared.quorum_timeout() => {
                 tracing::warn!(node = %shared.node, "this leader cannot reach a majority and stops sending Raft heartbeats");
-                Some(Instant::now() + shared.doubt())
+                Some(Instant::now() + shared.quorum_timeout())
             }
             None => None,
         };
@@ -85,8 +85,8 @@ pub(super) async fn run(shared: Arc<Shared>) {
             continue;
         }
         let learners = metrics.membership_config.membership().learner_ids().count();
-        if learners > FEW_LEARNERS && !turn.is_multiple_of(LEARNER_STRIDE) {
-            beat_voters(&shared, &metrics, &mut beats);
+        if learners > FEW_LEARNERS && !iteration.is_multiple_of(LEARNER_STRIDE) {
+            send_voter_heartbeats(&shared, &metrics, &mut heartbeats);
         } else if let Err(error) = shared.raft.trigger().heartbeat().await {
             tracing::debug!(%error, "no heartbeat");
         }
@@ -94,13 +94,13 @@ pub(super) async fn run(shared: Arc<Shared>) {
 }
 
 /// Sends a heartbeat to the voters only. openraft's own heartbeat always goes to all members.
-fn beat_voters(shared: &Shared, metrics: &Metrics, beats: &mut JoinSet<()>) {
-    while beats.try_join_next().is_some() {}
+fn send_voter_heartbeats(shared: &Shared, metrics: &Metrics, heartbeats: &mut JoinSet<()>) {
+    while heartbeats.try_join_next().is_some() {}
     let voters = metrics.membership_config.membership().voter_ids().map(NodeId);
     for callee in
         voters.filter(|id| *id != shared.node).filter_map(|id| shared.callee(id, Lane::Control))
     {
         let (links, vote) = (Arc::clone(&shared.links), vote_to_proto(&metrics.vote));
-        beats.spawn(async move { links.beat(&callee, vote).await });
+        heartbeats.spawn(async move { links.send_heartbeat(&callee, vote).await });
     }
 }

@@ -10,6 +10,7 @@
 
 mod authorisation;
 mod clock;
+mod commit_confirmed;
 mod diskless;
 mod divergence;
 mod election;
@@ -26,7 +27,6 @@ mod status;
 #[cfg(test)]
 mod tests;
 mod transfer;
-mod trials;
 pub mod validate;
 mod versions;
 
@@ -189,7 +189,7 @@ impl Node {
 
     /// Subscribes to the state and its index, updated whenever entries are applied.
     pub fn follow_places(&self) -> watch::Receiver<StateAt> {
-        self.shared.places.clone()
+        self.shared.applied_state.clone()
     }
 
     /// How long the store's write in progress has taken so far.

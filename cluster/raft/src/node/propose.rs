@@ -43,8 +43,8 @@ impl Shared {
         let deadline = Instant::now() + self.timing.patience + size.extra_time();
         let mut lost = false;
         loop {
-            if let Some(failure) = self.unusable() {
-                return Err(if lost { unknown() } else { failure });
+            if let Some(failure) = self.unavailable_error() {
+                return Err(if lost { outcome_unknown_error() } else { failure });
             }
             let leader = self.leader();
             let attempt = match leader {
@@ -56,18 +56,20 @@ impl Shared {
                 (Attempt::Answered(answer), Some(leader)) => {
                     let (index, answer) = answer?;
                     // The command is committed whether or not this member catches up in time.
-                    self.applied_at(index, deadline).await;
+                    self.wait_until_applied(index, deadline).await;
                     return Ok(Proposed { index, answer, leader });
                 }
                 // A retry is safe only if the state machine can deduplicate it by request id.
-                (Attempt::Lost, _) if command.request.is_none() => return Err(unknown()),
+                (Attempt::Lost, _) if command.request.is_none() => {
+                    return Err(outcome_unknown_error());
+                }
                 (Attempt::Lost, _) => lost = true,
                 _ => {}
             }
             if Instant::now() >= deadline {
-                return Err(if lost { unknown() } else { self.no_leader() });
+                return Err(if lost { outcome_unknown_error() } else { self.no_leader_error() });
             }
-            self.settle(self.timing.heartbeat).await;
+            self.wait_for_role_change(self.timing.heartbeat).await;
         }
     }
 
@@ -84,14 +86,18 @@ impl Shared {
         mut command: Command,
         deadline: Instant,
     ) -> Attempt {
-        if self.handing_over.load(Ordering::Relaxed) || !self.leads() {
+        if self.is_transferring.load(Ordering::Relaxed) || !self.leads() {
             return Attempt::NotTaken;
         }
         if needs_free_space(&command.action) {
             let nearly_full = Arc::clone(&self.nearly_full);
-            match tokio::time::timeout_at(deadline, self.store.aside(move || nearly_full())).await {
+            match tokio::time::timeout_at(deadline, self.store.run_blocking(move || nearly_full()))
+                .await
+            {
                 Ok(Ok(None)) => {}
-                Ok(Ok(Some(shortage))) => return Attempt::Answered(Err(self.disk_full(&shortage))),
+                Ok(Ok(Some(shortage))) => {
+                    return Attempt::Answered(Err(self.disk_full_error(&shortage)));
+                }
                 Ok(Err(_)) | Err(_) => return Attempt::NotTaken,
             }
         }
@@ -106,7 +112,7 @@ impl Shared {
         match tokio::time::timeout_at(deadline, written).await {
             Ok(Ok(response)) => match response.data {
                 Applied { index, answer: Some(answer) } => {
-                    Attempt::Answered(accepted(answer).map(|answer| (index, answer)))
+                    Attempt::Answered(refusal_to_error(answer).map(|answer| (index, answer)))
                 }
                 Applied { answer: None, .. } => Attempt::Lost,
             },
@@ -124,7 +130,7 @@ impl Shared {
     }
 
     /// The error for a change that is refused because the leader's disk is nearly full.
-    fn disk_full(&self, shortage: &str) -> Failure {
+    fn disk_full_error(&self, shortage: &str) -> Failure {
         let state = self.state();
         let name = state.members.get(self.node).map(|member| member.name.as_str());
         // Suggest a transfer only if there is another voter.
@@ -146,7 +152,7 @@ impl Shared {
         if command.request.is_some() {
             // The command can be retried, so give up early and try a new leader. Still leave the
             // leader time to report that a member did not answer its log version request.
-            let election = self.doubt() + Duration::from_millis(500);
+            let election = self.quorum_timeout() + Duration::from_millis(500);
             limit = limit.min(election + EntrySize::of(command).extra_time());
         }
         let message =
@@ -171,7 +177,7 @@ impl Shared {
                 if error.reason() == peer_error::Reason::Malformed
                     && command.action.log_version() > self.state().log_version =>
             {
-                match self.survey(command.action.log_version()).await {
+                match self.check_members_support(command.action.log_version()).await {
                     Ok(()) => Attempt::NotTaken,
                     Err(failure) => Attempt::Answered(Err(failure)),
                 }
@@ -193,7 +199,7 @@ impl Shared {
 }
 
 /// Converts a refusal by the state machine into an API error.
-fn accepted(answer: Answer) -> Result<Answer, Failure> {
+fn refusal_to_error(answer: Answer) -> Result<Answer, Failure> {
     match answer {
         Answer::Refused(refusal) => Err(Failure::from(&refusal)),
         answer => Ok(answer),
@@ -216,7 +222,7 @@ fn needs_free_space(action: &Action) -> bool {
 }
 
 /// The error for a command that may or may not have been committed.
-pub(super) fn unknown() -> Failure {
+pub(super) fn outcome_unknown_error() -> Failure {
     let message = "no answer came in time: the change may or may not have been made: check which \
         members answer (`sluice cluster status`), then read the site, or repeat the request with \
         the same request id";

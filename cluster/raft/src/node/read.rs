@@ -15,16 +15,16 @@ impl Shared {
     pub(super) async fn read(&self) -> Result<Arc<Replicated>, Failure> {
         let deadline = Instant::now() + self.timing.patience;
         let index = self.read_index(deadline).await?;
-        if self.applied_at(index, deadline).await {
+        if self.wait_until_applied(index, deadline).await {
             return Ok(self.state());
         }
-        Err(self.unusable().unwrap_or_else(|| self.no_leader()))
+        Err(self.unavailable_error().unwrap_or_else(|| self.no_leader_error()))
     }
 
     /// An index that covers every write acknowledged before the call.
     pub(super) async fn read_index(&self, deadline: Instant) -> Result<u64, Failure> {
         loop {
-            if let Some(failure) = self.unusable() {
+            if let Some(failure) = self.unavailable_error() {
                 return Err(failure);
             }
             let index = match self.leader() {
@@ -32,7 +32,7 @@ impl Shared {
                 Some(leader) => match self.callee(leader, Lane::Control) {
                     Some(callee) => {
                         let message = peer_request::Message::ReadIndex(ReadIndexRequest {});
-                        let limit = self.read_limit(deadline);
+                        let limit = self.read_timeout(deadline);
                         match self.call(&callee, message, limit).await {
                             Ok(peer_response::Message::ReadIndex(answer)) => Some(answer.index),
                             _ => None,
@@ -46,9 +46,9 @@ impl Shared {
                 return Ok(index);
             }
             if Instant::now() >= deadline {
-                return Err(self.no_leader());
+                return Err(self.no_leader_error());
             }
-            self.settle(self.timing.heartbeat).await;
+            self.wait_for_role_change(self.timing.heartbeat).await;
         }
     }
 
@@ -57,8 +57,9 @@ impl Shared {
         if !self.leads() {
             return None;
         }
-        let asked = tokio::time::timeout(self.read_limit(deadline), self.raft.get_read_log_id());
-        match asked.await {
+        let confirmation =
+            tokio::time::timeout(self.read_timeout(deadline), self.raft.get_read_log_id());
+        match confirmation.await {
             Ok(Ok((read, _))) => Some(read.map_or(0, |id| id.index)),
             Ok(Err(error)) => {
                 tracing::debug!(%error, "a reader waits");
@@ -68,7 +69,7 @@ impl Shared {
         }
     }
 
-    fn read_limit(&self, deadline: Instant) -> Duration {
+    fn read_timeout(&self, deadline: Instant) -> Duration {
         deadline.saturating_duration_since(Instant::now()).min(self.timing.election_max * 2)
     }
 }

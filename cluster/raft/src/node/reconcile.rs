@@ -13,10 +13,10 @@ use super::shared::{Metrics, Shared};
 use crate::types::Peer;
 
 /// A learner may become a voter when it is at most this many entries behind.
-const LAG: u64 = 64;
+const MAX_LAG: u64 = 64;
 
 /// Maximum backoff after a failed step.
-const LONGEST_PAUSE: Duration = Duration::from_secs(5);
+const MAX_BACKOFF: Duration = Duration::from_secs(5);
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum Step {
@@ -35,7 +35,7 @@ pub(super) struct View<'a> {
     pub(super) voters: &'a [BTreeSet<u64>],
     /// The current voters and learners.
     pub(super) nodes: BTreeMap<u64, Peer>,
-    /// The members that respond and are at most [`LAG`] entries behind.
+    /// The members that respond and are at most [`MAX_LAG`] entries behind.
     pub(super) ready: BTreeSet<NodeId>,
 }
 
@@ -45,12 +45,12 @@ pub(super) async fn run(shared: Arc<Shared>) {
     let mut members = Members::default();
     let mut pause = shared.timing.election_min;
     loop {
-        let look = tokio::time::sleep(pause);
+        let timer = tokio::time::sleep(pause);
         // Wake only when the members change: a step visits every member, which is too costly for
         // each change of the site.
         let changed = async { state.wait_for(|state| state.members != members).await.map(drop) };
         tokio::select! {
-            () = look => {}
+            () = timer => {}
             () = shared.reconcile.notified() => {}
             changed = changed => if changed.is_err() {
                 return;
@@ -65,27 +65,27 @@ pub(super) async fn run(shared: Arc<Shared>) {
             pause = shared.timing.election_min;
             continue;
         }
-        let step = next_step(&view(&shared, &metrics, &members));
+        let step = next_step(&build_view(&shared, &metrics, &members));
         pause = match step {
             None => shared.timing.election_min,
             Some(step) => {
-                if perform(&shared, step).await {
+                if perform_step(&shared, step).await {
                     shared.timing.heartbeat
                 } else {
-                    (pause * 2).min(LONGEST_PAUSE)
+                    (pause * 2).min(MAX_BACKOFF)
                 }
             }
         };
     }
 }
 
-fn view<'a>(shared: &Shared, metrics: &'a Metrics, members: &'a Members) -> View<'a> {
+fn build_view<'a>(shared: &Shared, metrics: &'a Metrics, members: &'a Members) -> View<'a> {
     let membership = metrics.membership_config.membership();
     let last = metrics.last_log_index.unwrap_or(0);
     let near = metrics.replication.iter().flatten().filter_map(|(&id, matched)| {
-        (matched.as_ref()?.index.saturating_add(LAG) >= last).then_some(NodeId(id))
+        (matched.as_ref()?.index.saturating_add(MAX_LAG) >= last).then_some(NodeId(id))
     });
-    let fresh = shared.contact.followers(shared.doubt());
+    let fresh = shared.contact.followers(shared.quorum_timeout());
     View {
         leader: shared.node,
         members,
@@ -169,7 +169,7 @@ fn next_voters(view: &View<'_>) -> Option<Step> {
 }
 
 /// Describes a change for a log message, with members by id.
-fn in_words(change: &ChangeMembers<u64, Peer>) -> String {
+fn describe_change(change: &ChangeMembers<u64, Peer>) -> String {
     let (what, ids): (&str, Vec<&u64>) = match change {
         ChangeMembers::AddNodes(nodes) => ("add", nodes.keys().collect()),
         ChangeMembers::SetNodes(nodes) => ("update", nodes.keys().collect()),
@@ -184,11 +184,11 @@ fn in_words(change: &ChangeMembers<u64, Peer>) -> String {
     format!("{what} {}", ids.join(", "))
 }
 
-async fn perform(shared: &Shared, step: Step) -> bool {
+async fn perform_step(shared: &Shared, step: Step) -> bool {
     match step {
         Step::Leave(successor) => {
             let deadline = Instant::now() + shared.timing.patience;
-            match shared.hand_over(Some(successor), deadline).await {
+            match shared.transfer_as_leader(Some(successor), deadline).await {
                 Ok(_) => true,
                 Err(failure) => {
                     tracing::warn!(%failure, "the outgoing leader cannot transfer the leadership");
@@ -197,7 +197,7 @@ async fn perform(shared: &Shared, step: Step) -> bool {
             }
         }
         Step::Change(change) => {
-            tracing::info!(change = %in_words(&change), "changing the membership");
+            tracing::info!(change = %describe_change(&change), "changing the membership");
             let changed = shared.raft.change_membership(change, true);
             match tokio::time::timeout(shared.timing.patience, changed).await {
                 Ok(Ok(_)) => true,

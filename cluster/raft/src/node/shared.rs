@@ -36,7 +36,7 @@ pub(super) struct Shared {
     /// The applied state.
     pub(super) state: watch::Receiver<Arc<Replicated>>,
     /// The applied state with its log index.
-    pub(super) places: watch::Receiver<StateAt>,
+    pub(super) applied_state: watch::Receiver<StateAt>,
     pub(super) links: Arc<Links>,
     pub(super) contact: Arc<Contact>,
     pub(super) wall: Wall,
@@ -46,7 +46,7 @@ pub(super) struct Shared {
     pub(super) seed: u64,
     pub(super) started: Instant,
     /// Set during a leadership transfer, while commands are rejected.
-    pub(super) handing_over: AtomicBool,
+    pub(super) is_transferring: AtomicBool,
     /// Allows one leadership transfer at a time.
     pub(super) transfers: tokio::sync::Mutex<()>,
     /// Held while a member is admitted or the log version is raised: each depends on the other.
@@ -61,13 +61,13 @@ pub(super) struct Shared {
     /// Start of this node's leadership, as observed by the `lead` task.
     pub(super) leading_since: Mutex<Option<Instant>>,
     /// The last moment at which a leader was known.
-    pub(super) led_until: Mutex<Instant>,
+    pub(super) leader_known_at: Mutex<Instant>,
     /// The revision that awaits confirmation, and its deadline.
-    pub(super) trial_end: Mutex<Option<(Revision, Instant)>>,
+    pub(super) confirm_deadline: Mutex<Option<(Revision, Instant)>>,
     /// Held while the clock of the log is set back; the earliest time for the next attempt.
     pub(super) next_rewind: tokio::sync::Mutex<Instant>,
     /// Progress of the snapshot being received.
-    pub(super) incoming: Mutex<Incoming>,
+    pub(super) incoming: Mutex<IncomingSnapshot>,
     /// Leaders whose log contradicts this one.
     pub(super) refusals: Mutex<Refusals>,
 }
@@ -80,10 +80,10 @@ pub(super) struct Admission {
 
 /// A partly received snapshot.
 #[derive(Debug, Default)]
-pub(super) struct Incoming {
+pub(super) struct IncomingSnapshot {
     pub(super) id: String,
     /// Bytes received without a gap.
-    pub(super) octets: u64,
+    pub(super) bytes: u64,
 }
 
 impl fmt::Debug for Shared {
@@ -115,7 +115,7 @@ impl Shared {
     }
 
     /// The error that stopped openraft, if any.
-    pub(super) fn fatal(&self) -> Option<String> {
+    pub(super) fn fatal_error(&self) -> Option<String> {
         let metrics = self.raft.metrics();
         let metrics = metrics.borrow();
         metrics.running_state.as_ref().err().map(ToString::to_string)
@@ -128,7 +128,7 @@ impl Shared {
 
     /// The index of the last entry applied on this node.
     pub(super) fn applied(&self) -> u64 {
-        self.places.borrow().index
+        self.applied_state.borrow().index
     }
 
     /// Looks up a member's admission. A member's id is the index of the command that admitted it.
@@ -146,7 +146,7 @@ impl Shared {
     }
 
     /// How long a leader may go without a quorum before it counts as lost.
-    pub(super) fn doubt(&self) -> Duration {
+    pub(super) fn quorum_timeout(&self) -> Duration {
         self.timing.election_max * 2 + self.slack()
     }
 
@@ -173,10 +173,10 @@ impl Shared {
     /// has only just been elected.
     pub(super) fn has_quorum(&self, metrics: &Metrics) -> bool {
         let since = *self.leading_since.lock();
-        if since.is_none_or(|since| since.elapsed() < self.doubt()) {
+        if since.is_none_or(|since| since.elapsed() < self.quorum_timeout()) {
             return true;
         }
-        let mut followers = self.contact.followers(self.doubt());
+        let mut followers = self.contact.followers(self.quorum_timeout());
         followers.insert(self.node);
         is_quorum(metrics.membership_config.membership().get_joint_config(), &followers)
     }
@@ -192,7 +192,7 @@ impl Shared {
             return (metrics.state == ServerState::Leader && self.has_quorum(&metrics))
                 .then_some(leader);
         }
-        self.contact.is_led(self.doubt()).then_some(leader)
+        self.contact.has_heard_leader(self.quorum_timeout()).then_some(leader)
     }
 
     /// A member's address from the replicated state, or else from the Raft membership.
@@ -217,19 +217,19 @@ impl Shared {
     }
 
     /// Waits until `index` is applied on this node. Returns false if `deadline` passes first.
-    pub(super) async fn applied_at(&self, index: u64, deadline: Instant) -> bool {
-        let mut places = self.places.clone();
+    pub(super) async fn wait_until_applied(&self, index: u64, deadline: Instant) -> bool {
+        let mut applied_state = self.applied_state.clone();
         let mut metrics = self.raft.metrics();
         tokio::select! {
             biased;
-            reached = places.wait_for(|place| place.index >= index) => reached.is_ok(),
+            reached = applied_state.wait_for(|applied| applied.index >= index) => reached.is_ok(),
             _ = metrics.wait_for(|metrics| metrics.running_state.is_err()) => false,
             () = tokio::time::sleep_until(deadline) => false,
         }
     }
 
     /// Waits up to `span` for a change of role, vote, leader or membership.
-    pub(super) async fn settle(&self, span: Duration) {
+    pub(super) async fn wait_for_role_change(&self, span: Duration) {
         let mut metrics = self.raft.server_metrics();
         metrics.mark_unchanged();
         if let Ok(Err(_)) = tokio::time::timeout(span, metrics.changed()).await {
@@ -240,22 +240,22 @@ impl Shared {
     }
 
     /// The error for all requests while this node is stopping, has diverged or has lost its store.
-    pub(super) fn unusable(&self) -> Option<Failure> {
+    pub(super) fn unavailable_error(&self) -> Option<Failure> {
         if self.is_stopping() {
             return Some(Failure::new(ErrorReason::Stopping, "this member is stopping"));
         }
         if let Some(why) = self.divergence() {
             return Some(Failure::new(ErrorReason::StoreUnavailable, why));
         }
-        let why = self.fatal()?;
-        let why = self.store.trouble().unwrap_or(why);
+        let why = self.fatal_error()?;
+        let why = self.store.failure().unwrap_or(why);
         let is_alone = self.metrics().membership_config.membership().nodes().count() <= 1;
         let elsewhere = if is_alone { "" } else { ": try another member" };
         let message = format!("this member cannot use its store: {why}{elsewhere}");
         Some(Failure::new(ErrorReason::StoreUnavailable, message))
     }
 
-    pub(super) fn no_leader(&self) -> Failure {
+    pub(super) fn no_leader_error(&self) -> Failure {
         let waited = self.timing.patience.as_secs_f32();
         let message = format!(
             "no leader was found within {waited:.1} s: changes wait for a majority of the voters: \

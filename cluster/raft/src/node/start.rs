@@ -13,7 +13,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::shared::Shared;
-use super::{NodeOptions, StartError, Timing, election, lead, reconcile, trials};
+use super::{NodeOptions, StartError, Timing, commit_confirmed, election, lead, reconcile};
 use crate::adapter::contact::Contact;
 use crate::adapter::log_store::LogStore;
 use crate::adapter::network::{Links, Network};
@@ -22,13 +22,13 @@ use crate::types::Peer;
 
 /// Upper bound on any consensus call. The actual timeout depends on the message size (see
 /// `adapter::network`).
-const LONGEST_CALL: Duration = Duration::from_secs(60);
+const MAX_CALL_TIMEOUT: Duration = Duration::from_secs(60);
 
 /// Snapshot bytes per message.
-const SNAPSHOT_PIECE: u64 = 256 << 10;
+const SNAPSHOT_CHUNK_BYTES: u64 = 256 << 10;
 
 /// Maximum number of entries per append request.
-const ENTRIES_AT_ONCE: u64 = 300;
+const MAX_APPEND_ENTRIES: u64 = 300;
 
 #[allow(clippy::needless_pass_by_value, reason = "it is given to map_err")]
 fn raft_error<E: ToString>(error: E) -> StartError {
@@ -40,19 +40,19 @@ fn millis(span: Duration) -> u64 {
 }
 
 /// openraft's timers serve only its leases. The node triggers heartbeats and elections itself.
-fn config(timing: &Timing, cluster: ClusterId) -> Config {
+fn build_config(timing: &Timing, cluster: ClusterId) -> Config {
     let lease = millis(timing.election_min).max(2);
     Config {
         cluster_name: cluster.to_string(),
         enable_elect: false,
         enable_heartbeat: false,
-        heartbeat_interval: millis(LONGEST_CALL),
+        heartbeat_interval: millis(MAX_CALL_TIMEOUT),
         // openraft uses these as the vote timeout and the leader lease.
         election_timeout_min: lease - 1,
         election_timeout_max: lease,
         install_snapshot_timeout: 10_000,
-        snapshot_max_chunk_size: SNAPSHOT_PIECE,
-        max_payload_entries: ENTRIES_AT_ONCE,
+        snapshot_max_chunk_size: SNAPSHOT_CHUNK_BYTES,
+        max_payload_entries: MAX_APPEND_ENTRIES,
         snapshot_policy: SnapshotPolicy::LogsSinceLast(timing.snapshot_after),
         replication_lag_threshold: timing.snapshot_after,
         max_in_snapshot_log_to_keep: timing.snapshot_after / 5,
@@ -77,13 +77,13 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         contact: Arc::clone(&contact),
         muted: AtomicBool::new(false),
         heartbeat: timing.heartbeat,
-        patience: timing.election_min,
+        base_timeout: timing.election_min,
     });
     let machine = StateMachine::new(store.clone())?;
-    let (state, places) = (machine.follow(), machine.follow_places());
+    let (state, applied_state) = (machine.follow(), machine.follow_places());
     let raft = Raft::new(
         identity.node.0,
-        Arc::new(config(&timing, identity.cluster)),
+        Arc::new(build_config(&timing, identity.cluster)),
         Network(Arc::clone(&links), store.clone()),
         LogStore::new(store.clone()),
         machine,
@@ -96,7 +96,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         raft,
         store,
         state,
-        places,
+        applied_state,
         links,
         contact,
         wall,
@@ -104,7 +104,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         timing,
         seed,
         started,
-        handing_over: AtomicBool::new(false),
+        is_transferring: AtomicBool::new(false),
         transfers: tokio::sync::Mutex::new(()),
         version_change: tokio::sync::Mutex::new(()),
         encoding: Arc::default(),
@@ -112,8 +112,8 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         stopping: watch::Sender::new(false),
         tasks: Mutex::new(JoinSet::new()),
         leading_since: Mutex::new(None),
-        led_until: Mutex::new(started),
-        trial_end: Mutex::default(),
+        leader_known_at: Mutex::new(started),
+        confirm_deadline: Mutex::default(),
         next_rewind: tokio::sync::Mutex::new(started),
         incoming: Mutex::default(),
         refusals: Mutex::default(),
@@ -123,7 +123,7 @@ pub(super) async fn start(options: NodeOptions) -> Result<Arc<Shared>, StartErro
         tasks.spawn(election::run(Arc::clone(&shared)));
         tasks.spawn(lead::run(Arc::clone(&shared)));
         tasks.spawn(reconcile::run(Arc::clone(&shared)));
-        tasks.spawn(trials::run(Arc::clone(&shared)));
+        tasks.spawn(commit_confirmed::run(Arc::clone(&shared)));
     }
     if let Some(member) = found
         && let Err(error) = found_cluster(&shared, identity.cluster, member).await

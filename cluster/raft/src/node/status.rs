@@ -17,7 +17,7 @@ impl Shared {
         });
         let stopped = match &metrics.running_state {
             _ if self.is_stopping() => Some("it was stopped".to_owned()),
-            Err(error) => Some(self.store.trouble().unwrap_or_else(|| error.to_string())),
+            Err(error) => Some(self.store.failure().unwrap_or_else(|| error.to_string())),
             Ok(()) => None,
         };
         NodeStatus {
@@ -30,8 +30,8 @@ impl Shared {
             first_index: metrics.purged.map_or(0, |id| id.index + 1),
             matched: matched.unwrap_or_default(),
             last_heard: self.contact.ages(),
-            leaderless: leader.is_none().then(|| self.led_until.lock().elapsed()),
-            trial_left: self.trial_end.lock().map(|(_, end)| end - Instant::now()),
+            leaderless: leader.is_none().then(|| self.leader_known_at.lock().elapsed()),
+            trial_left: self.confirm_deadline.lock().map(|(_, end)| end - Instant::now()),
             stopped,
         }
     }

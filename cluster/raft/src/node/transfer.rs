@@ -21,23 +21,23 @@ use crate::transport::Lane;
 use crate::types::convert::log_id_to_proto;
 
 /// Guard that clears the transfer's flags on every exit path.
-struct Handover<'a>(&'a Shared);
+struct TransferGuard<'a>(&'a Shared);
 
-impl<'a> Handover<'a> {
+impl<'a> TransferGuard<'a> {
     fn begin(shared: &'a Shared) -> Self {
-        shared.handing_over.store(true, Ordering::Relaxed);
+        shared.is_transferring.store(true, Ordering::Relaxed);
         Self(shared)
     }
 
-    fn set_silent(&self, is_silent: bool) {
+    fn set_muted(&self, is_silent: bool) {
         self.0.links.muted.store(is_silent, Ordering::Relaxed);
     }
 }
 
-impl Drop for Handover<'_> {
+impl Drop for TransferGuard<'_> {
     fn drop(&mut self) {
         self.0.links.muted.store(false, Ordering::Relaxed);
-        self.0.handing_over.store(false, Ordering::Relaxed);
+        self.0.is_transferring.store(false, Ordering::Relaxed);
     }
 }
 
@@ -45,33 +45,35 @@ impl Shared {
     pub(super) async fn transfer(&self, to: Option<NodeId>) -> Result<NodeId, Failure> {
         let deadline = Instant::now() + self.timing.patience * 2;
         let is_wanted = |leader| to.is_none_or(|to| to == leader);
-        let mut faster = None;
+        let mut other_winner = None;
         loop {
-            if let Some(failure) = self.unusable() {
+            if let Some(failure) = self.unavailable_error() {
                 return Err(failure);
             }
             let answer = match self.leader() {
                 Some(leader) if Some(leader) == to => return Ok(leader),
-                Some(leader) if leader == self.node => Some(self.hand_over(to, deadline).await),
-                Some(leader) => self.ask_to_hand_over(leader, to, deadline).await,
+                Some(leader) if leader == self.node => {
+                    Some(self.transfer_as_leader(to, deadline).await)
+                }
+                Some(leader) => self.forward_transfer(leader, to, deadline).await,
                 None => None,
             };
             match answer {
                 // On a busy machine another voter may win before the successor. Retry with that
                 // leader.
-                Some(Ok(leader)) if !is_wanted(leader) => faster = Some(leader),
+                Some(Ok(leader)) if !is_wanted(leader) => other_winner = Some(leader),
                 Some(answer) => return answer,
                 None => {}
             }
             if Instant::now() >= deadline {
-                return Err(faster.map_or_else(|| self.no_leader(), led_by));
+                return Err(other_winner.map_or_else(|| self.no_leader_error(), other_winner_error));
             }
-            self.settle(self.timing.heartbeat).await;
+            self.wait_for_role_change(self.timing.heartbeat).await;
         }
     }
 
     /// Forwards the transfer request to `leader`. Returns `None` if that member no longer leads.
-    async fn ask_to_hand_over(
+    async fn forward_transfer(
         &self,
         leader: NodeId,
         to: Option<NodeId>,
@@ -92,7 +94,7 @@ impl Shared {
     }
 
     /// Runs the transfer on the leader. Returns the new leader, which may differ from `to`.
-    pub(super) async fn hand_over(
+    pub(super) async fn transfer_as_leader(
         &self,
         to: Option<NodeId>,
         deadline: Instant,
@@ -101,15 +103,15 @@ impl Shared {
             let message = "a leadership transfer is already in progress: check again in a moment";
             return Err(Failure::new(ErrorReason::Overloaded, message));
         };
-        let target = self.successor(to)?;
-        let handover = Handover::begin(self);
+        let target = self.choose_successor(to)?;
+        let guard = TransferGuard::begin(self);
         let last = loop {
-            let Some(last) = self.caught_up(target, deadline).await else {
+            let Some(last) = self.wait_until_caught_up(target, deadline).await else {
                 let message =
                     format!("member {target} is not catching up, so it cannot become the leader");
                 return Err(Failure::new(ErrorReason::MemberUnreachable, message));
             };
-            handover.set_silent(true);
+            guard.set_muted(true);
             // Voters reject all candidates for `election_min` after a heartbeat.
             tokio::time::sleep(self.timing.election_min + self.timing.heartbeat).await;
             let metrics = self.metrics();
@@ -118,10 +120,10 @@ impl Shared {
             }
             // A membership change has appended an entry meanwhile, which the successor needs to
             // win.
-            handover.set_silent(false);
+            guard.set_muted(false);
         };
         let Some(callee) = self.callee(target, Lane::Control) else {
-            return Err(unreachable(target));
+            return Err(takeover_failed_error(target));
         };
         let message =
             peer_request::Message::Elect(ElectRequest { last: Some(log_id_to_proto(&last)) });
@@ -131,23 +133,23 @@ impl Shared {
         // Stay muted for no longer than an election may take.
         let until = deadline.min(Instant::now() + self.timing.election_max * 2);
         while self.metrics().state == ServerState::Leader && Instant::now() < until {
-            self.settle(self.timing.heartbeat).await;
+            self.wait_for_role_change(self.timing.heartbeat).await;
         }
-        drop(handover);
+        drop(guard);
         let until = Instant::now() + self.timing.patience;
         loop {
             match self.leader() {
                 Some(leader) if leader != self.node => return Ok(leader),
-                Some(_) => return Err(unreachable(target)),
-                None if Instant::now() >= until => return Err(self.no_leader()),
-                None => self.settle(self.timing.heartbeat).await,
+                Some(_) => return Err(takeover_failed_error(target)),
+                None if Instant::now() >= until => return Err(self.no_leader_error()),
+                None => self.wait_for_role_change(self.timing.heartbeat).await,
             }
         }
     }
 
     /// Returns `to` if it is a voter. Without `to`, picks the responsive voter with the longest
     /// log.
-    fn successor(&self, to: Option<NodeId>) -> Result<NodeId, Failure> {
+    fn choose_successor(&self, to: Option<NodeId>) -> Result<NodeId, Failure> {
         let metrics = self.metrics();
         let voters: Vec<u64> = metrics.membership_config.membership().voter_ids().collect();
         if let Some(to) = to {
@@ -157,7 +159,7 @@ impl Shared {
             }
             return Ok(to);
         }
-        let fresh = self.contact.followers(self.doubt());
+        let fresh = self.contact.followers(self.quorum_timeout());
         let matched = metrics.replication.unwrap_or_default();
         let furthest = voters
             .into_iter()
@@ -170,7 +172,11 @@ impl Shared {
     }
 
     /// Waits until `target` has the whole log, and returns the last log id.
-    async fn caught_up(&self, target: NodeId, deadline: Instant) -> Option<openraft::LogId<u64>> {
+    async fn wait_until_caught_up(
+        &self,
+        target: NodeId,
+        deadline: Instant,
+    ) -> Option<openraft::LogId<u64>> {
         let deadline = deadline.min(Instant::now() + self.timing.patience);
         let mut data = self.raft.data_metrics();
         let reached = data.wait_for(|data| {
@@ -183,7 +189,7 @@ impl Shared {
 
     /// The successor's side of a transfer: starts an election once the local log has reached
     /// `last`.
-    pub(super) async fn stand_at_once(&self, last: openraft::LogId<u64>) -> bool {
+    pub(super) async fn elect_when_caught_up(&self, last: openraft::LogId<u64>) -> bool {
         let mut data = self.raft.data_metrics();
         let reached = data.wait_for(|data| data.last_log >= Some(last));
         let reached = tokio::time::timeout(Duration::from_millis(100), reached).await.is_ok();
@@ -194,12 +200,12 @@ impl Shared {
     }
 }
 
-fn unreachable(target: NodeId) -> Failure {
+fn takeover_failed_error(target: NodeId) -> Failure {
     let message = format!("member {target} did not take over: see `sluice cluster status`");
     Failure::new(ErrorReason::MemberUnreachable, message)
 }
 
-fn led_by(leader: NodeId) -> Failure {
+fn other_winner_error(leader: NodeId) -> Failure {
     let message = format!("member {leader} was elected instead: try again");
     Failure::new(ErrorReason::MemberUnreachable, message)
 }

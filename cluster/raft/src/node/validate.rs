@@ -9,20 +9,20 @@ use crate::types::TypeConfig;
 use crate::types::convert::{
     LogId, Malformed, Vote, log_id_from_proto, membership_from_proto, vote_from_proto,
 };
-use crate::types::entry::{entry_from_proto, place_of_entry};
+use crate::types::entry::{entry_from_proto, log_id_of_entry};
 
 /// Maximum distance of a received term ahead of the local one. Larger jumps could exhaust the term
 /// counter.
-const TERM_LEAP: u64 = 1_000_000;
+const MAX_TERM_JUMP: u64 = 1_000_000;
 
 /// Maximum size of a snapshot.
-const SNAPSHOT_OCTETS: u64 = 1 << 30;
+const SNAPSHOT_BYTES: u64 = 1 << 30;
 
 fn invalid(what: &'static str, why: impl Into<String>) -> Malformed {
     Malformed::Invalid { what, why: why.into() }
 }
 
-fn vote(
+fn check_vote(
     vote: Option<cluster::Vote>,
     from: u64,
     is_leader: bool,
@@ -38,25 +38,28 @@ fn vote(
     if vote.committed != is_leader {
         return Err(invalid("vote", "a leader is elected, a candidate is not"));
     }
-    if vote.term > term.saturating_add(TERM_LEAP) {
+    if vote.term > term.saturating_add(MAX_TERM_JUMP) {
         return Err(invalid("vote", format!("term {} is too far from {term}", vote.term)));
     }
     Ok(vote_from_proto(vote))
 }
 
 /// Validates a log id from a sender whose vote is `vote`.
-fn place(id: cluster::LogId, vote: &Vote) -> Result<LogId, Malformed> {
+fn check_log_id(id: cluster::LogId, vote: &Vote) -> Result<LogId, Malformed> {
     if id.term > vote.leader_id.term {
-        return Err(invalid("place", "its term is later than that of the sender"));
+        return Err(invalid("log id", "its term is later than that of the sender"));
     }
     if id.index >= u64::MAX - u64::from(u32::MAX) {
-        return Err(invalid("place", "there is no such index"));
+        return Err(invalid("log id", "there is no such index"));
     }
     Ok(log_id_from_proto(id))
 }
 
-fn optional(id: Option<cluster::LogId>, vote: &Vote) -> Result<Option<LogId>, Malformed> {
-    id.map(|id| place(id, vote)).transpose()
+fn check_optional_log_id(
+    id: Option<cluster::LogId>,
+    vote: &Vote,
+) -> Result<Option<LogId>, Malformed> {
+    id.map(|id| check_log_id(id, vote)).transpose()
 }
 
 /// Validates an append request. `term` is the local term, and `applied` the last applied index.
@@ -70,12 +73,12 @@ pub fn append(
     term: u64,
     applied: Option<u64>,
 ) -> Result<AppendEntriesRequest<TypeConfig>, Malformed> {
-    let vote = vote(request.vote, from, true, term)?;
-    let mut prev_log_id = optional(request.previous, &vote)?;
+    let vote = check_vote(request.vote, from, true, term)?;
+    let mut prev_log_id = check_optional_log_id(request.previous, &vote)?;
     let mut last = prev_log_id;
     let mut entries = Vec::with_capacity(request.entries.len());
     for entry in request.entries {
-        let id = place_of_entry(&entry);
+        let id = log_id_of_entry(&entry);
         if id.leader_id.term > vote.leader_id.term
             || last.is_some_and(|last| id.leader_id < last.leader_id)
             || id.index != last.map_or(0, |last| last.index + 1)
@@ -89,7 +92,7 @@ pub fn append(
             entries.push(entry_from_proto(entry)?);
         }
     }
-    let leader_commit = optional(request.committed, &vote)?;
+    let leader_commit = check_optional_log_id(request.committed, &vote)?;
     Ok(AppendEntriesRequest { vote, prev_log_id, entries, leader_commit })
 }
 
@@ -99,8 +102,8 @@ pub fn candidate(
     from: u64,
     term: u64,
 ) -> Result<VoteRequest<u64>, Malformed> {
-    let vote = vote(request.vote, from, false, term)?;
-    let last_log_id = optional(request.last, &vote)?;
+    let vote = check_vote(request.vote, from, false, term)?;
+    let last_log_id = check_optional_log_id(request.last, &vote)?;
     Ok(VoteRequest { vote, last_log_id })
 }
 
@@ -110,16 +113,16 @@ pub fn snapshot(
     from: u64,
     term: u64,
 ) -> Result<InstallSnapshotRequest<TypeConfig>, Malformed> {
-    let vote = vote(request.vote, from, true, term)?;
-    let last_log_id = optional(request.last, &vote)?;
+    let vote = check_vote(request.vote, from, true, term)?;
+    let last_log_id = check_optional_log_id(request.last, &vote)?;
     let membership = membership_from_proto(request.membership.unwrap_or_default())?;
-    let at = optional(request.membership_at, &vote)?;
+    let at = check_optional_log_id(request.membership_at, &vote)?;
     if at > last_log_id {
         return Err(invalid("membership", "it is newer than the snapshot"));
     }
     let end = request.offset.saturating_add(u64::try_from(request.data.len()).unwrap_or(u64::MAX));
-    if end > SNAPSHOT_OCTETS {
-        return Err(invalid("snapshot", format!("it has more than {SNAPSHOT_OCTETS} bytes")));
+    if end > SNAPSHOT_BYTES {
+        return Err(invalid("snapshot", format!("it has more than {SNAPSHOT_BYTES} bytes")));
     }
     let meta = SnapshotMeta {
         last_log_id,
@@ -135,7 +138,7 @@ mod tests {
     use super::*;
 
     #[test]
-    fn entries_that_are_here_are_checked_for_their_places_and_not_read() {
+    fn applied_entries_are_checked_for_order_but_not_decoded() {
         let unreadable = |index| cluster::Entry { term: 2, leader: 7, index, payload: None };
         let blank = cluster::entry::Payload::Blank(cluster::Blank {});
         let new = cluster::Entry { payload: Some(blank), ..unreadable(5) };

@@ -22,7 +22,7 @@ use crate::adapter::network::LinkError;
 use crate::transport::Lane;
 
 /// Maximum number of members named in a refusal.
-const NAMED: usize = 20;
+const MAX_NAMED: usize = 20;
 
 impl Shared {
     /// Decides on the leader whether `command` may be appended. The caller must hold the returned
@@ -34,7 +34,7 @@ impl Shared {
         deadline: Instant,
     ) -> Result<Option<MutexGuard<'_, ()>>, Attempt> {
         if let Some(overflow) = heartbeat_overflow(&self.state(), &command.action)
-            && let Err(mut failure) = self.survey(LogVersion::V2).await
+            && let Err(mut failure) = self.check_members_support(LogVersion::V2).await
         {
             failure.message = format!("{overflow}; {}", failure.message);
             return Err(Attempt::Answered(Err(failure)));
@@ -66,7 +66,7 @@ impl Shared {
             match (*state).clone().apply(applied + 1, command) {
                 Answer::Refused(refusal) => return Err(refused(Failure::from(&refusal))),
                 idle @ Answer::Unchanged(_) => return Err(Attempt::Answered(Ok((applied, idle)))),
-                _ => self.survey(needed).await.map_err(refused)?,
+                _ => self.check_members_support(needed).await.map_err(refused)?,
             }
         }
         // Another leader may have admitted a member meanwhile.
@@ -81,21 +81,20 @@ impl Shared {
     async fn apply_whole_log(&self, deadline: Instant) -> bool {
         let Some(committed) = self.own_read_index(deadline).await else { return false };
         let last = self.metrics().last_log_index.unwrap_or(0);
-        self.applied_at(last.max(committed), deadline).await
+        self.wait_until_applied(last.max(committed), deadline).await
     }
 
     /// Checks that every member supports `needed`.
     ///
     /// # Errors
     /// `UPGRADE_REQUIRED`, naming the members that are too old or do not respond.
-    pub(super) async fn survey(&self, needed: LogVersion) -> Result<(), Failure> {
+    pub(super) async fn check_members_support(&self, needed: LogVersion) -> Result<(), Failure> {
         let state = self.state();
-        let deadline = Instant::now() + self.doubt();
+        let deadline = Instant::now() + self.quorum_timeout();
         let others = state.members.iter().filter(|member| member.id != self.node);
-        let answers =
-            join_all(others.map(|member| async move {
-                (member, self.supported_by(member.id, deadline).await)
-            }));
+        let answers = join_all(others.map(|member| async move {
+            (member, self.query_log_version(member.id, deadline).await)
+        }));
         let (mut outdated, mut silent) = (Vec::new(), Vec::new());
         for (member, supported) in answers.await {
             match supported {
@@ -119,12 +118,12 @@ impl Shared {
     }
 
     /// The newest log version that a member supports; `None` if it does not answer in time.
-    async fn supported_by(&self, member: NodeId, deadline: Instant) -> Option<LogVersion> {
+    async fn query_log_version(&self, member: NodeId, deadline: Instant) -> Option<LogVersion> {
         let callee = self.callee(member, Lane::Control)?;
         loop {
             let limit = deadline.checked_duration_since(Instant::now())?;
-            let question = peer_request::Message::Version(VersionRequest {});
-            match self.call(&callee, question, limit).await {
+            let request = peer_request::Message::Version(VersionRequest {});
+            match self.call(&callee, request, limit).await {
                 Ok(peer_response::Message::Version(answer)) => {
                     return Some(LogVersion::from_wire(answer.log_version));
                 }
@@ -189,12 +188,12 @@ fn heartbeat_overflow(state: &Replicated, action: &Action) -> Option<Overflow> {
 fn upgrade_required(needed: LogVersion, outdated: &[&Member], silent: &[&Member]) -> Failure {
     let mut remedies = Vec::new();
     if !outdated.is_empty() {
-        remedies.push(format!("upgrade {}", names(outdated)));
+        remedies.push(format!("upgrade {}", format_names(outdated)));
     }
     if !silent.is_empty() {
         remedies.push(format!(
             "start or remove {} (no answer, so the release is unknown)",
-            names(silent)
+            format_names(silent)
         ));
     }
     let message = format!(
@@ -205,8 +204,8 @@ fn upgrade_required(needed: LogVersion, outdated: &[&Member], silent: &[&Member]
     Failure::new(ErrorReason::UpgradeRequired, message).with("log_version", &needed)
 }
 
-fn names(members: &[&Member]) -> String {
-    let named: Vec<_> = members.iter().take(NAMED).map(|member| member.name.as_str()).collect();
+fn format_names(members: &[&Member]) -> String {
+    let named: Vec<_> = members.iter().take(MAX_NAMED).map(|member| member.name.as_str()).collect();
     match members.len() - named.len() {
         0 => named.join(", "),
         more => format!("{} and {more} more", named.join(", ")),

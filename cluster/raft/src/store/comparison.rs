@@ -10,7 +10,7 @@ use super::Store;
 use super::disk::Contents;
 use crate::types::Payload;
 use crate::types::convert::{LogId, Vote, log_id_from_proto, vote_from_proto};
-use crate::types::entry::place_of_entry;
+use crate::types::entry::log_id_of_entry;
 
 /// The part of the sender's log that one message reveals.
 #[derive(Debug)]
@@ -26,8 +26,8 @@ impl LeaderLog {
     pub(crate) fn of_append(request: &cluster::AppendRequest) -> Self {
         let previous = request.previous.map(|id| (log_id_from_proto(id), request.previous_at_ms));
         let entries = request.entries.iter().map(|entry| match &entry.payload {
-            Some(entry::Payload::Command(command)) => (place_of_entry(entry), Some(command.at_ms)),
-            _ => (place_of_entry(entry), None),
+            Some(entry::Payload::Command(command)) => (log_id_of_entry(entry), Some(command.at_ms)),
+            _ => (log_id_of_entry(entry), None),
         });
         Self {
             vote: vote_from_proto(request.vote.unwrap_or_default()),
@@ -48,12 +48,13 @@ impl LeaderLog {
 
 impl Store {
     /// An index at which the leader's log differs from the local one in a way that Raft rules out.
-    pub(crate) fn contradiction(&self, leader: &LeaderLog) -> Option<u64> {
+    pub(crate) fn find_contradiction(&self, leader: &LeaderLog) -> Option<u64> {
         let own = self.inner.memory.lock();
         // A deposed leader may have uncommitted entries where its successor has committed others.
         let is_current = own.vote.is_none_or(|vote| leader.vote.leader_id >= vote.leader_id);
         let differs = |(id, time): &&(LogId, Option<u64>)| {
-            is_current && own.excludes(*id) || time.is_some() && own.has_twin(*id, *time)
+            is_current && own.excludes(*id)
+                || time.is_some() && own.has_conflicting_entry(*id, *time)
         };
         let entry = leader.entries.iter().find(differs).map(|(id, _)| *id);
         entry.or(leader.committed.filter(|id| own.excludes(*id))).map(|id| id.index)
@@ -79,7 +80,7 @@ impl Contents {
     }
 
     /// Whether a local entry has the same id but different content.
-    fn has_twin(&self, id: LogId, time: Option<u64>) -> bool {
+    fn has_conflicting_entry(&self, id: LogId, time: Option<u64>) -> bool {
         self.entries.get(&id.index).is_some_and(|kept| kept.entry.log_id == id)
             && self.command_time(id) != time
     }

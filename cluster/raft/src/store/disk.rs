@@ -22,7 +22,7 @@ use bridge_model::replicated::{ClusterId, NodeId};
 /// The version of the file format that this release writes.
 pub(super) const FORMAT: u32 = 1;
 /// Snapshots are stored in chunks of this many bytes.
-const PIECE: usize = 64 * 1024;
+const CHUNK_BYTES: usize = 64 * 1024;
 
 const META: TableDefinition<'_, &str, &[u8]> = TableDefinition::new("meta");
 const LOG: TableDefinition<'_, u64, &[u8]> = TableDefinition::new("log");
@@ -65,9 +65,9 @@ pub(super) enum Op {
 
 /// An entry and its encoded length.
 #[derive(Clone, Debug)]
-pub(super) struct Kept {
+pub(super) struct StoredEntry {
     pub(super) entry: Entry,
-    pub(super) octets: usize,
+    pub(super) bytes: usize,
 }
 
 /// The decoded contents of the store.
@@ -77,7 +77,7 @@ pub(super) struct Contents {
     pub(super) vote: Option<Vote>,
     pub(super) committed: Option<LogId>,
     pub(super) purged: Option<LogId>,
-    pub(super) entries: BTreeMap<u64, Kept>,
+    pub(super) entries: BTreeMap<u64, StoredEntry>,
     pub(super) snapshot: Option<std::sync::Arc<Snapshot>>,
 }
 
@@ -85,27 +85,27 @@ pub(super) fn encode_entry(entry: &Entry) -> Vec<u8> {
     entry_to_proto(entry).encode_to_vec()
 }
 
-fn record(key: &[u8], octets: &[u8]) -> Vec<u8> {
-    let crc = crc32c::crc32c_append(crc32c::crc32c(key), octets);
-    let mut record = Vec::with_capacity(4 + octets.len());
+fn seal_record(key: &[u8], bytes: &[u8]) -> Vec<u8> {
+    let crc = crc32c::crc32c_append(crc32c::crc32c(key), bytes);
+    let mut record = Vec::with_capacity(4 + bytes.len());
     record.extend_from_slice(&crc.to_le_bytes());
-    record.extend_from_slice(octets);
+    record.extend_from_slice(bytes);
     record
 }
 
 fn open_record<'a>(key: &[u8], record: &'a [u8], what: &str) -> Result<&'a [u8], Damage> {
-    let (crc, octets) = record
+    let (crc, bytes) = record
         .split_first_chunk::<4>()
         .ok_or_else(|| Damage::Found(format!("{what} is too short")))?;
-    if u32::from_le_bytes(*crc) == crc32c::crc32c_append(crc32c::crc32c(key), octets) {
-        Ok(octets)
+    if u32::from_le_bytes(*crc) == crc32c::crc32c_append(crc32c::crc32c(key), bytes) {
+        Ok(bytes)
     } else {
         Err(Damage::Found(format!("{what} does not match its checksum")))
     }
 }
 
-fn decode<M: Message + Default>(octets: &[u8], what: &str) -> Result<M, Damage> {
-    M::decode(octets).map_err(|why| Damage::Found(format!("{what}: {why}")))
+fn decode<M: Message + Default>(bytes: &[u8], what: &str) -> Result<M, Damage> {
+    M::decode(bytes).map_err(|why| Damage::Found(format!("{what}: {why}")))
 }
 
 /// Applies all operations in one transaction, which is durable on return.
@@ -116,11 +116,11 @@ pub(super) fn write(database: &Database, ops: &[Op]) -> Result<(), redb::Error> 
         let mut meta = transaction.open_table(META)?;
         let mut log = transaction.open_table(LOG)?;
         for op in ops {
-            let (key, octets) = match op {
+            let (key, bytes) = match op {
                 Op::Identity(identity) => {
-                    let mut octets = identity.cluster.0.to_vec();
-                    octets.extend_from_slice(&identity.node.0.to_le_bytes());
-                    (KEY_IDENTITY, octets)
+                    let mut bytes = identity.cluster.0.to_vec();
+                    bytes.extend_from_slice(&identity.node.0.to_le_bytes());
+                    (KEY_IDENTITY, bytes)
                 }
                 Op::Vote(vote) => (KEY_VOTE, vote_to_proto(vote).encode_to_vec()),
                 Op::Committed(Some(id)) => (KEY_COMMITTED, log_id_to_proto(id).encode_to_vec()),
@@ -129,8 +129,8 @@ pub(super) fn write(database: &Database, ops: &[Op]) -> Result<(), redb::Error> 
                     continue;
                 }
                 Op::Append(records) => {
-                    for (index, octets) in records {
-                        let record = record(&index.to_be_bytes(), octets);
+                    for (index, bytes) in records {
+                        let record = seal_record(&index.to_be_bytes(), bytes);
                         log.insert(*index, record.as_slice())?;
                     }
                     continue;
@@ -148,7 +148,7 @@ pub(super) fn write(database: &Database, ops: &[Op]) -> Result<(), redb::Error> 
                     continue;
                 }
             };
-            meta.insert(key, record(key.as_bytes(), &octets).as_slice())?;
+            meta.insert(key, seal_record(key.as_bytes(), &bytes).as_slice())?;
         }
     }
     transaction.commit()?;
@@ -170,16 +170,16 @@ fn write_snapshot(
         data: prost::bytes::Bytes::new(),
         done: true,
     };
-    let pieces = snapshot.data.chunks(PIECE);
-    let values = std::iter::once(head.encode_to_vec()).chain(pieces.map(<[u8]>::to_vec));
-    for (at, octets) in (0_u64..).zip(values) {
-        table.insert(at, record(&at.to_be_bytes(), &octets).as_slice())?;
+    let chunks = snapshot.data.chunks(CHUNK_BYTES);
+    let values = std::iter::once(head.encode_to_vec()).chain(chunks.map(<[u8]>::to_vec));
+    for (at, bytes) in (0_u64..).zip(values) {
+        table.insert(at, seal_record(&at.to_be_bytes(), &bytes).as_slice())?;
     }
     Ok(())
 }
 
 /// Creates the tables of a new file.
-pub(super) fn make(database: &Database) -> Result<(), redb::Error> {
+pub(super) fn create_tables(database: &Database) -> Result<(), redb::Error> {
     set_format(database, FORMAT)
 }
 
@@ -189,8 +189,8 @@ pub(super) fn set_format(database: &Database, format: u32) -> Result<(), redb::E
     transaction.set_two_phase_commit(true);
     {
         let mut meta = transaction.open_table(META)?;
-        let octets = format.to_le_bytes();
-        meta.insert(KEY_FORMAT, record(KEY_FORMAT.as_bytes(), &octets).as_slice())?;
+        let bytes = format.to_le_bytes();
+        meta.insert(KEY_FORMAT, seal_record(KEY_FORMAT.as_bytes(), &bytes).as_slice())?;
         transaction.open_table(LOG)?;
         transaction.open_table(SNAPSHOT)?;
     }
@@ -209,7 +209,7 @@ pub(super) fn load(database: &Database) -> Result<Contents, Damage> {
     let meta = transaction.open_table(META).map_err(redb::Error::from)?;
     let get = |key: &'static str| -> Result<Option<Vec<u8>>, Damage> {
         let Some(value) = meta.get(key).map_err(redb::Error::from)? else { return Ok(None) };
-        open_record(key.as_bytes(), value.value(), key).map(|octets| Some(octets.to_vec()))
+        open_record(key.as_bytes(), value.value(), key).map(|bytes| Some(bytes.to_vec()))
     };
     let format = get(KEY_FORMAT)?.ok_or_else(|| Damage::Found("format is missing".to_owned()))?;
     let format = <[u8; 4]>::try_from(format.as_slice())
@@ -218,29 +218,29 @@ pub(super) fn load(database: &Database) -> Result<Contents, Damage> {
     if format > FORMAT {
         return Err(Damage::Newer { found: format, known: FORMAT });
     }
-    let place = |key| -> Result<Option<LogId>, Damage> {
-        let Some(octets) = get(key)? else { return Ok(None) };
-        Ok(Some(log_id_from_proto(decode(&octets, key)?)))
+    let read_log_id = |key| -> Result<Option<LogId>, Damage> {
+        let Some(bytes) = get(key)? else { return Ok(None) };
+        Ok(Some(log_id_from_proto(decode(&bytes, key)?)))
     };
     let mut contents = Contents {
-        identity: get(KEY_IDENTITY)?.map(|octets| identity(&octets)).transpose()?,
+        identity: get(KEY_IDENTITY)?.map(|bytes| decode_identity(&bytes)).transpose()?,
         vote: get(KEY_VOTE)?
-            .map(|octets| decode(&octets, KEY_VOTE).map(vote_from_proto))
+            .map(|bytes| decode(&bytes, KEY_VOTE).map(vote_from_proto))
             .transpose()?,
-        committed: place(KEY_COMMITTED)?,
-        purged: place(KEY_PURGED)?,
+        committed: read_log_id(KEY_COMMITTED)?,
+        purged: read_log_id(KEY_PURGED)?,
         entries: BTreeMap::new(),
         snapshot: None,
     };
     load_log(&transaction, &mut contents)?;
     contents.snapshot = load_snapshot(&transaction)?.map(std::sync::Arc::new);
-    check(&contents)?;
+    check_consistency(&contents)?;
     Ok(contents)
 }
 
-fn identity(octets: &[u8]) -> Result<Identity, Damage> {
+fn decode_identity(bytes: &[u8]) -> Result<Identity, Damage> {
     let wrong = || Damage::Found("identity is too short".to_owned());
-    let (cluster, node) = octets.split_first_chunk::<16>().ok_or_else(wrong)?;
+    let (cluster, node) = bytes.split_first_chunk::<16>().ok_or_else(wrong)?;
     let node = <[u8; 8]>::try_from(node).map_err(|_| wrong())?;
     Ok(Identity { cluster: ClusterId(*cluster), node: NodeId(u64::from_le_bytes(node)) })
 }
@@ -255,14 +255,14 @@ fn load_log(transaction: &redb::ReadTransaction, contents: &mut Contents) -> Res
         if let Some(due) = due.filter(|&due| due != index) {
             return Err(Damage::Found(format!("log entry {due} is missing, {index} comes next")));
         }
-        let octets = open_record(&index.to_be_bytes(), value.value(), &what)?;
-        let entry = entry_from_proto(decode(octets, &what)?)
+        let bytes = open_record(&index.to_be_bytes(), value.value(), &what)?;
+        let entry = entry_from_proto(decode(bytes, &what)?)
             .map_err(|why| Damage::of_malformed(&what, why))?;
         if entry.log_id.index != index {
             let says = entry.log_id.index;
             return Err(Damage::Found(format!("{what} says that it is {says}")));
         }
-        contents.entries.insert(index, Kept { entry, octets: octets.len() });
+        contents.entries.insert(index, StoredEntry { entry, bytes: bytes.len() });
         due = Some(index.saturating_add(1));
     }
     Ok(())
@@ -278,11 +278,11 @@ fn load_snapshot(transaction: &redb::ReadTransaction) -> Result<Option<Snapshot>
             return Err(Damage::Found(format!("piece {due} of the snapshot is missing")));
         }
         let what = format!("piece {due} of the snapshot");
-        let octets = open_record(&due.to_be_bytes(), value.value(), &what)?;
+        let bytes = open_record(&due.to_be_bytes(), value.value(), &what)?;
         if due == 0 {
-            head = Some(decode(octets, &what)?);
+            head = Some(decode(bytes, &what)?);
         } else {
-            data.extend_from_slice(octets);
+            data.extend_from_slice(bytes);
         }
     }
     let Some(head) = head else { return Ok(None) };
@@ -301,7 +301,7 @@ fn load_snapshot(transaction: &redb::ReadTransaction) -> Result<Option<Snapshot>
 }
 
 /// Checks that the log, the snapshot and the commit index are consistent.
-fn check(contents: &Contents) -> Result<(), Damage> {
+fn check_consistency(contents: &Contents) -> Result<(), Damage> {
     let last = contents.entries.last_key_value().map(|(_, kept)| kept.entry.log_id);
     let last = last.or(contents.purged);
     let covered = contents.snapshot.as_ref().and_then(|snapshot| snapshot.last);

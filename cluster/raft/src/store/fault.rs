@@ -75,13 +75,13 @@ impl Faults {
     }
 
     /// Latches a write failure, so that all later operations fail.
-    pub(super) fn remember(&self, step: &'static str, why: redb::Error) -> StoreError {
+    pub(super) fn latch(&self, step: &'static str, why: redb::Error) -> StoreError {
         let failure = self.of(step, why);
         self.failed.lock().get_or_insert(failure).clone()
     }
 
     /// Latches a failure that did not come from the disk.
-    pub(super) fn give_up(&self, why: &StoreError) {
+    pub(super) fn abort(&self, why: &StoreError) {
         self.failed.lock().get_or_insert_with(|| why.clone());
     }
 

@@ -39,7 +39,7 @@ use crate::types::convert::{Entry, LogId, Vote};
 
 pub(crate) use comparison::LeaderLog;
 pub(crate) use disk::Snapshot;
-use disk::{Contents, Kept, Op};
+use disk::{Contents, Op, StoredEntry};
 use fault::{Damage, Faults};
 use queue::Queue;
 use sealed::Sealed;
@@ -47,9 +47,9 @@ use unflushed::Unflushed;
 use writer::Writer;
 
 /// Size of redb's page cache.
-const CACHE_OCTETS: usize = 16 * 1024 * 1024;
+const CACHE_BYTES: usize = 16 * 1024 * 1024;
 /// Approximate size limit of one batch read. A batch has at least one entry.
-const READ_OCTETS: usize = 1024 * 1024;
+const READ_BYTES: usize = 1024 * 1024;
 
 /// The member that owns a store, fixed when the store is created.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -58,7 +58,7 @@ pub struct Identity {
     pub node: NodeId,
 }
 
-/// Where blocking work runs.
+/// The thread on which blocking work runs.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Execution {
     /// On the store's own thread, so that appends share a flush and callers do not block.
@@ -159,7 +159,7 @@ impl Store {
         let faults = Faults::new(path);
         let (backend, report) = Sealed::new(backend);
         let opened = Database::builder()
-            .set_cache_size(CACHE_OCTETS)
+            .set_cache_size(CACHE_BYTES)
             .set_check_integrity_on_open(true)
             .create_with_backend(backend);
         let findings = report.findings();
@@ -167,7 +167,7 @@ impl Store {
             return Err(faults.damaged(what));
         }
         let database = opened.map_err(|why| faults.of("open it", why.into()))?;
-        let contents = contents(&database).map_err(|damage| faults.of_damage(damage))?;
+        let contents = load_contents(&database).map_err(|damage| faults.of_damage(damage))?;
         let writer = match execution {
             Execution::Inline => Writer::inline(database, faults.clone()),
             Execution::Thread => Writer::thread(database, faults.clone())
@@ -202,11 +202,11 @@ impl Store {
             let path = self.inner.faults.path().to_owned();
             return Err(StoreError::Foreign { path, actual, wanted: identity });
         }
-        let (tell, told) = std::sync::mpsc::channel();
+        let (sender, receiver) = std::sync::mpsc::channel();
         // The send fails only if this function has already returned.
-        let done = Box::new(move |outcome| drop(tell.send(outcome)));
+        let done = Box::new(move |outcome| drop(sender.send(outcome)));
         self.inner.queue.put(Op::Identity(identity), Some(done));
-        told.recv().unwrap_or_else(|_| Err(self.inner.faults.closed()))?;
+        receiver.recv().unwrap_or_else(|_| Err(self.inner.faults.closed()))?;
         self.inner.memory.lock().identity = Some(identity);
         Ok(())
     }
@@ -217,11 +217,11 @@ impl Store {
     }
 
     /// The write failure, if any. It persists until the store is reopened.
-    pub fn trouble(&self) -> Option<String> {
+    pub fn failure(&self) -> Option<String> {
         self.inner.faults.check().err().map(|why| why.to_string())
     }
 
-    /// How long the write in progress has taken so far; zero if there is none.
+    /// Age of the write in progress; zero if there is none.
     pub fn write_age(&self) -> Duration {
         self.inner.faults.write_age()
     }
@@ -229,8 +229,8 @@ impl Store {
     /// Holds back the writes of an [`Execution::Inline`] store, or lets them through. A backend that blocked
     /// would stop the whole simulation.
     #[cfg(any(test, feature = "simulation"))]
-    pub fn hang(&self, hangs: bool) {
-        self.inner.queue.writer.hang(hangs);
+    pub fn set_hung(&self, hangs: bool) {
+        self.inner.queue.writer.set_hung(hangs);
     }
 
     pub(crate) fn vote(&self) -> Result<Option<Vote>, StoreError> {
@@ -280,12 +280,12 @@ impl Store {
     }
 
     /// The first entries of a range, as many as fit in one message.
-    pub(crate) fn some_entries(&self, start: u64, end: u64) -> Result<Vec<Entry>, StoreError> {
+    pub(crate) fn entry_batch(&self, start: u64, end: u64) -> Result<Vec<Entry>, StoreError> {
         self.read(|memory| {
-            let mut octets = 0;
+            let mut bytes = 0;
             let few = memory.entries.range(start..end.max(start)).take_while(|(index, kept)| {
-                octets += kept.octets;
-                **index == start || octets <= READ_OCTETS
+                bytes += kept.bytes;
+                **index == start || bytes <= READ_BYTES
             });
             few.map(|(_, kept)| kept.entry.clone()).collect()
         })
@@ -303,7 +303,7 @@ impl Store {
         for entry in entries {
             let record = disk::encode_entry(&entry);
             let index = entry.log_id.index;
-            kept.push((index, Kept { entry, octets: record.len() }));
+            kept.push((index, StoredEntry { entry, bytes: record.len() }));
             records.push((index, record));
         }
         self.read(|memory| {
@@ -373,15 +373,15 @@ impl Store {
     /// one is ignored.
     pub(crate) async fn save_snapshot(&self, snapshot: Arc<Snapshot>) -> Result<(), StoreError> {
         self.inner.faults.check()?;
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         // The send fails only if the caller was cancelled.
-        let done = Box::new(move |outcome| drop(tell.send(outcome)));
+        let done = Box::new(move |outcome| drop(sender.send(outcome)));
         if !self.inner.queue.snapshot(&snapshot, done) {
             return Ok(());
         }
-        told.await.unwrap_or_else(|_| Err(self.inner.faults.closed()))?;
+        receiver.await.unwrap_or_else(|_| Err(self.inner.faults.closed()))?;
         let mut memory = self.inner.memory.lock();
-        if memory.snapshot.as_ref().is_none_or(|there| there.last <= snapshot.last) {
+        if memory.snapshot.as_ref().is_none_or(|stored| stored.last <= snapshot.last) {
             memory.snapshot = Some(snapshot);
         }
         Ok(())
@@ -389,12 +389,12 @@ impl Store {
 
     /// Fails the writes queued behind a purge whose snapshot will not arrive. Later appends fail
     /// too, because they would leave a gap.
-    pub(crate) fn give_up_waiting(&self, why: &StoreError) {
-        self.inner.queue.give_up(&self.inner.faults, why);
+    pub(crate) fn fail_queued_writes(&self, why: &StoreError) {
+        self.inner.queue.abort(&self.inner.faults, why);
     }
 
     /// Runs slow work on tokio's blocking pool, or inline in the simulation.
-    pub(crate) async fn aside<T: Send + 'static>(
+    pub(crate) async fn run_blocking<T: Send + 'static>(
         &self,
         work: impl FnOnce() -> T + Send + 'static,
     ) -> Result<T, StoreError> {
@@ -411,10 +411,10 @@ impl Store {
     }
 
     async fn write(&self, op: Op) -> Result<(), StoreError> {
-        let (tell, told) = oneshot::channel();
+        let (sender, receiver) = oneshot::channel();
         // The send fails only if the caller was cancelled.
-        self.inner.queue.put(op, Some(Box::new(move |outcome| drop(tell.send(outcome)))));
-        told.await.unwrap_or_else(|_| Err(self.inner.faults.closed()))
+        self.inner.queue.put(op, Some(Box::new(move |outcome| drop(sender.send(outcome)))));
+        receiver.await.unwrap_or_else(|_| Err(self.inner.faults.closed()))
     }
 
     /// Accesses the in-memory copy, which is valid only while no write has failed.
@@ -430,9 +430,9 @@ impl Contents {
     }
 }
 
-fn contents(database: &Database) -> Result<Contents, Damage> {
+fn load_contents(database: &Database) -> Result<Contents, Damage> {
     if disk::is_new(database)? {
-        disk::make(database)?;
+        disk::create_tables(database)?;
     }
     disk::load(database)
 }

@@ -97,12 +97,12 @@ impl Queue {
     }
 
     /// Fails the operations that wait for a snapshot that will not arrive.
-    pub(super) fn give_up(&self, faults: &Faults, why: &StoreError) {
+    pub(super) fn abort(&self, faults: &Faults, why: &StoreError) {
         let mut waiting = self.waiting.lock();
         if waiting.behind.is_empty() {
             return;
         }
-        faults.give_up(why);
+        faults.abort(why);
         let behind = std::mem::take(&mut waiting.behind);
         for done in behind.into_iter().filter_map(|(_, done)| done) {
             done(Err(why.clone()));

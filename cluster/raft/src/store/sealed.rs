@@ -78,14 +78,14 @@ impl<B: StorageBackend> Sealed<B> {
     fn inspect(&self) -> io::Result<()> {
         let mut inspection = self.report.0.lock();
         if !inspection.done {
-            let found = self.look()?;
+            let found = self.check_header()?;
             inspection.findings = found;
             inspection.done = true;
         }
         inspection.findings.damage.as_ref().map_or(Ok(()), |why| Err(damaged(why)))
     }
 
-    fn look(&self) -> io::Result<Findings> {
+    fn check_header(&self) -> io::Result<Findings> {
         let mut findings = Findings::default();
         let length = self.inner.len()?;
         if length == 0 {
@@ -97,7 +97,7 @@ impl<B: StorageBackend> Sealed<B> {
             return Ok(findings);
         }
         self.inner.read(0, &mut sector)?;
-        if sector[..MAGIC].iter().all(|&octet| octet == 0) && self.is_blank_from(SECTOR, length)? {
+        if sector[..MAGIC].iter().all(|&byte| byte == 0) && self.is_blank_from(SECTOR, length)? {
             // The crash preceded the first transaction, so nothing was acknowledged.
             self.inner.set_len(0)?;
             findings
@@ -105,7 +105,7 @@ impl<B: StorageBackend> Sealed<B> {
                 .push("the creation of the store was interrupted: created it again".to_owned());
             return Ok(findings);
         }
-        if sector[SEAL] != seal(&sector) {
+        if sector[SEAL] != compute_seal(&sector) {
             findings.damage = Some("its header does not match its checksum".to_owned());
             return Ok(findings);
         }
@@ -131,7 +131,7 @@ impl<B: StorageBackend> Sealed<B> {
             let take = usize::try_from(length - at).unwrap_or(STRIDE).min(STRIDE);
             let piece = &mut buffer[..take];
             self.inner.read(at, piece)?;
-            if piece.iter().any(|&octet| octet != 0) {
+            if piece.iter().any(|&byte| byte != 0) {
                 return Ok(false);
             }
             at += take as u64;
@@ -140,7 +140,7 @@ impl<B: StorageBackend> Sealed<B> {
     }
 }
 
-fn seal(sector: &[u8; SECTOR]) -> [u8; 4] {
+fn compute_seal(sector: &[u8; SECTOR]) -> [u8; 4] {
     crc32c::crc32c(&sector[..HEADER]).to_le_bytes()
 }
 
@@ -178,7 +178,7 @@ impl<B: StorageBackend> StorageBackend for Sealed<B> {
             self.inner.read(0, &mut sector)?;
         }
         sector[start..start + within].copy_from_slice(&data[..within]);
-        let seal = seal(&sector);
+        let seal = compute_seal(&sector);
         sector[SEAL].copy_from_slice(&seal);
         self.inner.write(0, &sector)?;
         if within < data.len() {

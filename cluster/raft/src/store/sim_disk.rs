@@ -102,7 +102,7 @@ impl SimDisk {
     }
 
     /// Makes writes fail for lack of space.
-    pub fn full(&self, full: bool) {
+    pub fn set_full(&self, full: bool) {
         self.drive.lock().full = full;
     }
 
@@ -131,8 +131,8 @@ impl SimDisk {
         let at = usize::try_from(bit % bits / 8).unwrap_or(0);
         let mask = 1 << (bit % 8);
         drive.current[at] ^= mask;
-        if let Some(octet) = drive.synced.get_mut(at) {
-            *octet ^= mask;
+        if let Some(byte) = drive.synced.get_mut(at) {
+            *byte ^= mask;
         }
     }
 
@@ -167,7 +167,7 @@ impl fmt::Debug for SimDisk {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         let drive = self.drive.lock();
         f.debug_struct("SimDisk")
-            .field("octets", &drive.current.len())
+            .field("bytes", &drive.current.len())
             .field("pending", &drive.pending.len())
             .field("run", &drive.run)
             .finish_non_exhaustive()
@@ -180,12 +180,12 @@ impl Drive {
         let Pending::Write { offset, data } = change else { return };
         let mut at = 0;
         while at < data.len() {
-            let place = offset + at as u64;
-            let rest = usize::try_from(SECTOR - place % SECTOR).unwrap_or(usize::MAX);
+            let position = offset + at as u64;
+            let rest = usize::try_from(SECTOR - position % SECTOR).unwrap_or(usize::MAX);
             let end = data.len().min(at.saturating_add(rest));
             if rng.random_bool(0.5) {
                 let data = data[at..end].to_vec();
-                Pending::Write { offset: place, data }.apply(&mut self.synced);
+                Pending::Write { offset: position, data }.apply(&mut self.synced);
             }
             at = end;
         }

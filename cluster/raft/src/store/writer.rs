@@ -15,9 +15,9 @@ use super::disk::{self, Op};
 use super::{Execution, Faults, StoreError};
 
 /// How long a write without a callback waits for others to share a flush with.
-const LAZY: Duration = Duration::from_millis(100);
+const LAZY_FLUSH_DELAY: Duration = Duration::from_millis(100);
 /// Maximum number of jobs per transaction.
-const BATCH: usize = 1024;
+const MAX_BATCH: usize = 1024;
 
 /// Called when a write is on disk or has failed.
 pub(super) type Done = Box<dyn FnOnce(Result<(), StoreError>) + Send>;
@@ -79,16 +79,16 @@ impl Writer {
         }
     }
 
-    /// See [`Store::hang`](super::Store::hang).
+    /// See [`Store::set_hung`](super::Store::hang).
     #[cfg(any(test, feature = "simulation"))]
-    pub(super) fn hang(&self, hangs: bool) {
+    pub(super) fn set_hung(&self, hangs: bool) {
         let Self::Inline(inline) = self else { return };
         let mut inline = inline.lock();
         if hangs {
             inline.held.get_or_insert_default();
         } else if let Some(jobs) = inline.held.take() {
             inline.faults.end_write();
-            inline.work(jobs);
+            inline.process_jobs(jobs);
         }
     }
 
@@ -97,7 +97,7 @@ impl Writer {
     pub(super) fn put(&self, op: Op, done: Option<Done>) {
         let job = Job { op, done };
         match self {
-            Self::Inline(inline) => inline.lock().work(vec![job]),
+            Self::Inline(inline) => inline.lock().process_jobs(vec![job]),
             Self::Thread { jobs, faults, .. } => {
                 let jobs = jobs.lock();
                 let refused = match jobs.as_ref() {
@@ -135,13 +135,13 @@ impl Inline {
             let first = if self.lazy.is_empty() {
                 waiting.recv().map_err(|_| RecvTimeoutError::Disconnected)
             } else {
-                waiting.recv_timeout(LAZY)
+                waiting.recv_timeout(LAZY_FLUSH_DELAY)
             };
             match first {
                 Ok(first) => {
-                    let jobs = std::iter::once(first).chain(waiting.try_iter()).take(BATCH);
+                    let jobs = std::iter::once(first).chain(waiting.try_iter()).take(MAX_BATCH);
                     let jobs = jobs.collect();
-                    self.work(jobs);
+                    self.process_jobs(jobs);
                 }
                 Err(RecvTimeoutError::Timeout) => self.flush(),
                 Err(RecvTimeoutError::Disconnected) => {
@@ -152,7 +152,7 @@ impl Inline {
         }
     }
 
-    fn work(&mut self, jobs: Vec<Job>) {
+    fn process_jobs(&mut self, jobs: Vec<Job>) {
         if let Some(held) = &mut self.held {
             self.faults.begin_write();
             return held.extend(jobs);
@@ -189,6 +189,6 @@ impl Inline {
         self.faults.begin_write();
         let written = disk::write(&self.database, &ops);
         self.faults.end_write();
-        written.map_err(|why| self.faults.remember("write", why))
+        written.map_err(|why| self.faults.latch("write", why))
     }
 }

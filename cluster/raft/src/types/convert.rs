@@ -97,7 +97,7 @@ mod tests {
     }
 
     #[test]
-    fn a_place_and_a_vote_survive_the_way_there_and_back() {
+    fn log_id_and_vote_round_trip() {
         let id = LogId::new(CommittedLeaderId::new(7, 3), 99);
         assert_eq!(log_id_from_proto(log_id_to_proto(&id)), id);
         for vote in [Vote::new(4, 2), Vote::new_committed(4, 2), Vote::default()] {
@@ -106,7 +106,7 @@ mod tests {
     }
 
     #[test]
-    fn a_joint_membership_with_a_learner_survives_the_way_there_and_back() {
+    fn joint_membership_with_learner_round_trips() {
         let nodes: BTreeMap<_, _> = (1..=5).map(|id| (id, peer(&format!("gw{id}")))).collect();
         let membership =
             Membership::new(vec![BTreeSet::from([1, 2, 3]), BTreeSet::from([2, 3, 4])], nodes);
@@ -118,7 +118,7 @@ mod tests {
     }
 
     #[test]
-    fn a_voter_that_is_no_member_is_refused() {
+    fn voter_missing_from_node_list_is_rejected() {
         let message = cluster::Membership {
             sets: vec![cluster::membership::Set { voters: vec![1] }],
             nodes: Vec::new(),

@@ -26,7 +26,7 @@ pub fn entry_to_proto(entry: &Entry) -> cluster::Entry {
 }
 
 /// The log id of an entry, without decoding its payload.
-pub fn place_of_entry(entry: &cluster::Entry) -> LogId {
+pub fn log_id_of_entry(entry: &cluster::Entry) -> LogId {
     LogId::new(CommittedLeaderId::new(entry.term, entry.leader), entry.index)
 }
 
@@ -35,7 +35,7 @@ pub fn place_of_entry(entry: &cluster::Entry) -> LogId {
 /// # Errors
 /// The payload is missing or malformed.
 pub fn entry_from_proto(entry: cluster::Entry) -> Result<Entry, Malformed> {
-    let log_id = place_of_entry(&entry);
+    let log_id = log_id_of_entry(&entry);
     let payload = match entry.payload.ok_or(Malformed::Missing("payload"))? {
         Content::Blank(cluster::Blank {}) => EntryPayload::Blank,
         Content::Command(command) => {

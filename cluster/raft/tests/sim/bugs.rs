@@ -19,28 +19,28 @@ pub(crate) enum Bug {
     /// The network duplicates changes that have no request id.
     DeliversTwice,
     /// A read returns the member's local state without consulting the leader.
-    ReadsWithoutAsking,
+    ReadsLocally,
 }
 
 /// A disk that performs only one sync in 40.
-pub(crate) struct Lying {
+pub(crate) struct SkippedSyncs {
     inner: SimBackend,
     syncs: parking_lot::Mutex<u64>,
 }
 
-impl Lying {
+impl SkippedSyncs {
     pub(crate) fn new(inner: SimBackend) -> Self {
         Self { inner, syncs: parking_lot::Mutex::new(0) }
     }
 }
 
-impl fmt::Debug for Lying {
+impl fmt::Debug for SkippedSyncs {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Lying").finish_non_exhaustive()
     }
 }
 
-impl StorageBackend for Lying {
+impl StorageBackend for SkippedSyncs {
     fn len(&self) -> io::Result<u64> {
         self.inner.len()
     }

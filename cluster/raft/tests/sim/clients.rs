@@ -13,7 +13,7 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 
 use crate::bugs::Bug;
-use crate::history::{Told, What, links_of};
+use crate::history::{Request, Response, links_of};
 use crate::plan::{Stream, rng};
 use crate::world::{Run, World, author};
 
@@ -36,59 +36,59 @@ fn key(vid: u16) -> LinkKey {
     LinkKey { gateway_bridge: "gw".parse().unwrap(), vid, inner_vid: None }
 }
 
-fn action(what: &What) -> Action {
+fn action(operation: &Request) -> Action {
     let link = |vid: u16, bridge: &str| {
         Object::VlanLink(VlanLink { key: key(vid), bridge: bridge.parse().unwrap(), join: false })
     };
-    let edit = match what {
-        What::Create { vid, bridge } => Edit::Put(link(*vid, bridge), Presence::Absent),
-        What::Move { vid, bridge } => Edit::Put(link(*vid, bridge), Presence::Present),
-        What::Delete { vid } => {
+    let edit = match operation {
+        Request::Create { vid, bridge } => Edit::Put(link(*vid, bridge), Presence::Absent),
+        Request::Move { vid, bridge } => Edit::Put(link(*vid, bridge), Presence::Present),
+        Request::Delete { vid } => {
             Edit::Remove { object: ObjectRef::new(Kind::VlanLink, key(*vid)), allow_missing: false }
         }
-        What::Read => unreachable!("a read is no change"),
+        Request::Read => unreachable!("a read is no change"),
     };
     Action::Change(Change { edits: vec![edit], ..Change::default() })
 }
 
-fn draw(rng: &mut StdRng) -> What {
+fn draw_request(rng: &mut StdRng) -> Request {
     let vid = rng.random_range(VIDS);
     let bridge = format!("b{}", rng.random_range(0..BRIDGES));
     match rng.random_range(0..10) {
-        0..4 => What::Create { vid, bridge },
-        4 => What::Move { vid, bridge },
-        5..7 => What::Delete { vid },
-        _ => What::Read,
+        0..4 => Request::Create { vid, bridge },
+        4 => Request::Move { vid, bridge },
+        5..7 => Request::Delete { vid },
+        _ => Request::Read,
     }
 }
 
 /// Runs one client until the workload ends.
-pub(crate) async fn client(world: Arc<World>, number: u64) {
+pub(crate) async fn run_client(world: Arc<World>, number: u64) {
     let mut rng = rng(world.seed, Stream::Client(number));
     let mut count = 0;
     while !world.workload.is_over() {
         tokio::time::sleep(Duration::from_millis(rng.random_range(2..200))).await;
         count += 1;
         let name = format!("c{number}-{count}");
-        let what = draw(&mut rng);
-        let op = world.history.lock().asks(name.clone(), what.clone());
-        let told = if what == What::Read {
+        let operation = draw_request(&mut rng);
+        let op = world.history.lock().record_request(name.clone(), operation.clone());
+        let response = if operation == Request::Read {
             read(&world, &mut rng).await
         } else {
             let is_repeatable = rng.random_bool(0.8);
             let request = is_repeatable.then(|| RequestId { id: name.clone(), digest: count });
-            write(&world, &mut rng, &name, &what, request).await
+            write(&world, &mut rng, &name, &operation, request).await
         };
-        if let Told::Done(revision) = &told {
-            world.trace.event(format_args!("{name}: {what:?} is done at {revision}"));
-        } else if let Told::Refused(reason) = &told {
-            world.trace.event(format_args!("{name}: {what:?} is refused: {reason}"));
+        if let Response::Done(revision) = &response {
+            world.trace.event(format_args!("{name}: {operation:?} is done at {revision}"));
+        } else if let Response::Refused(reason) = &response {
+            world.trace.event(format_args!("{name}: {operation:?} is refused: {reason}"));
         }
-        world.history.lock().is_told(op, told);
+        world.history.lock().record_response(op, response);
     }
 }
 
-async fn somebody(world: &World, rng: &mut StdRng) -> Run {
+async fn pick_member(world: &World, rng: &mut StdRng) -> Run {
     loop {
         let runs = world.runs();
         if !runs.is_empty() {
@@ -98,16 +98,16 @@ async fn somebody(world: &World, rng: &mut StdRng) -> Run {
     }
 }
 
-async fn read(world: &World, rng: &mut StdRng) -> Told {
-    let run = somebody(world, rng).await;
-    if world.bug == Some(Bug::ReadsWithoutAsking) {
+async fn read(world: &World, rng: &mut StdRng) -> Response {
+    let run = pick_member(world, rng).await;
+    if world.bug == Some(Bug::ReadsLocally) {
         let state = run.node.state();
-        return Told::Read(state.revision.0, links_of(&state));
+        return Response::Read(state.revision.0, links_of(&state));
     }
     match run.life.during(run.node.read()).await {
-        Some(Ok(state)) => Told::Read(state.revision.0, links_of(&state)),
-        Some(Err(failure)) => Told::NotDone(format!("{:?}", failure.reason)),
-        None => Told::NotDone("it died".to_owned()),
+        Some(Ok(state)) => Response::Read(state.revision.0, links_of(&state)),
+        Some(Err(failure)) => Response::NotDone(format!("{:?}", failure.reason)),
+        None => Response::NotDone("it died".to_owned()),
     }
 }
 
@@ -115,35 +115,35 @@ async fn write(
     world: &World,
     rng: &mut StdRng,
     name: &str,
-    what: &What,
+    operation: &Request,
     request: Option<RequestId>,
-) -> Told {
+) -> Response {
     let mut maybe_done = false;
     let mut why = String::new();
     for _ in 0..ATTEMPTS {
-        let run = somebody(world, rng).await;
-        let asked = run.node.propose(action(what), author("client", name), request.clone());
-        match run.life.during(asked).await {
+        let run = pick_member(world, rng).await;
+        let proposal = run.node.propose(action(operation), author("client", name), request.clone());
+        match run.life.during(proposal).await {
             Some(Ok(proposed)) => match proposed.answer {
-                Answer::Changed(changed) => return Told::Done(changed.record.revision.0),
-                Answer::Unchanged(revision) => return Told::Unchanged(revision.0),
+                Answer::Changed(changed) => return Response::Done(changed.record.revision.0),
+                Answer::Unchanged(revision) => return Response::Unchanged(revision.0),
                 other => panic!("{other:?}"),
             },
-            Some(Err(failure)) => match meaning(&failure) {
-                Meaning::Refused => return Told::Refused(format!("{:?}", failure.reason)),
-                Meaning::NotDone => why = format!("{:?}", failure.reason),
-                Meaning::Unknown => maybe_done = true,
+            Some(Err(failure)) => match classify_failure(&failure) {
+                FailureKind::Refused => return Response::Refused(format!("{:?}", failure.reason)),
+                FailureKind::NotDone => why = format!("{:?}", failure.reason),
+                FailureKind::Unknown => maybe_done = true,
             },
             None => maybe_done = true,
         }
         if maybe_done && request.is_none() {
-            return Told::Unknown;
+            return Response::Unknown;
         }
     }
-    if maybe_done { Told::Unknown } else { Told::NotDone(why) }
+    if maybe_done { Response::Unknown } else { Response::NotDone(why) }
 }
 
-enum Meaning {
+enum FailureKind {
     /// The state machine refused the change.
     Refused,
     /// The change never reached the log.
@@ -151,15 +151,15 @@ enum Meaning {
     Unknown,
 }
 
-fn meaning(failure: &Failure) -> Meaning {
+fn classify_failure(failure: &Failure) -> FailureKind {
     match failure.reason {
-        Reason::OutcomeUnknown => Meaning::Unknown,
+        Reason::OutcomeUnknown => FailureKind::Unknown,
         Reason::NoLeader
         | Reason::StoreUnavailable
         | Reason::StorageFull
         | Reason::Stopping
         | Reason::Overloaded
-        | Reason::MemberUnreachable => Meaning::NotDone,
-        _ => Meaning::Refused,
+        | Reason::MemberUnreachable => FailureKind::NotDone,
+        _ => FailureKind::Refused,
     }
 }

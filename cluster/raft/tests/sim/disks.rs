@@ -17,21 +17,21 @@ use tokio::time::{Instant, sleep};
 
 use crate::invariants::{ELECTION_SAFETY, LOG_MATCHING};
 use crate::life::Life;
-use crate::net::End;
+use crate::net::Endpoint;
 use crate::plan::{Stream, rng};
-use crate::run::{all_agree, found, play, until};
+use crate::run::{all_agree, create_cluster, run_scenario, wait_until};
 use crate::world::{CLUSTER, Ending, World, author};
-use crate::{faults, number, repair};
+use crate::{env_number, faults, repair};
 
 /// Enough for each of three faults on a leader and on a follower.
 const SEEDS: u64 = 6;
 
-fn each_seed(scenario: impl AsyncFn(&Arc<World>) + Copy) {
-    let first = number("SLUICE_SIM_FROM").unwrap_or(1);
-    for seed in first..first + number("SLUICE_SIM_SEEDS").unwrap_or(SEEDS) {
+fn for_each_seed(scenario: impl AsyncFn(&Arc<World>) + Copy) {
+    let first = env_number("SLUICE_SIM_FROM").unwrap_or(1);
+    for seed in first..first + env_number("SLUICE_SIM_SEEDS").unwrap_or(SEEDS) {
         println!("seed {seed}");
-        let outcome = play(seed, None, false, async |world| {
-            assert!(found(world).await);
+        let outcome = run_scenario(seed, None, false, async |world| {
+            assert!(create_cluster(world).await);
             tokio::spawn(repair::supervise(Arc::clone(world)));
             scenario(world).await;
         });
@@ -41,7 +41,7 @@ fn each_seed(scenario: impl AsyncFn(&Arc<World>) + Copy) {
 
 /// Discards violations of election safety and log matching. A reverted voter has lost votes and
 /// entries, so neither can hold.
-fn excuse_raft(world: &World) {
+fn ignore_raft_violations(world: &World) {
     world.violations.lock().retain(|(name, _)| ![ELECTION_SAFETY, LOG_MATCHING].contains(name));
 }
 
@@ -69,7 +69,7 @@ async fn add_bridges(world: &World, id: u64, prefix: &str, count: u64) {
     }
 }
 
-async fn lead(world: &World, id: u64) {
+async fn make_leader(world: &World, id: u64) {
     while world.run(id).unwrap().node.transfer(Some(NodeId(id))).await.is_err() {
         sleep(Duration::from_millis(100)).await;
     }
@@ -85,8 +85,8 @@ async fn boot_from(world: &Arc<World>, id: u64, image: Vec<u8>) {
     world.start(id, None).await.unwrap();
 }
 
-async fn recovers(world: &World) {
-    until(world, "all agree", |world| all_agree(world, world.plan.voters)).await;
+async fn assert_recovers(world: &World) {
+    wait_until(world, "all agree", |world| all_agree(world, world.plan.voters)).await;
     let runs = world.runs();
     for run in &runs {
         assert_eq!(run.node.divergence(), None);
@@ -95,17 +95,17 @@ async fn recovers(world: &World) {
 }
 
 #[test]
-fn with_one_disk_low_full_or_hung_the_others_commit_and_its_member_follows() {
-    each_seed(async |world| {
+fn cluster_commits_and_member_follows_with_low_full_or_hung_disk() {
+    for_each_seed(async |world| {
         let (faulty, healthy) = (voters(world)[0], voters(world)[1]);
-        lead(world, if world.seed.is_multiple_of(2) { faulty } else { healthy }).await;
+        make_leader(world, if world.seed.is_multiple_of(2) { faulty } else { healthy }).await;
         let mut known = world.run(faulty).unwrap().node.follow_places().borrow().clone();
         match world.seed % 3 {
             0 => world.machines.lock()[&faulty].is_low.store(true, Ordering::Relaxed),
-            1 => world.machines.lock()[&faulty].disk.full(true),
-            _ => world.run(faulty).unwrap().store.hang(true),
+            1 => world.machines.lock()[&faulty].disk.set_full(true),
+            _ => world.run(faulty).unwrap().store.set_hung(true),
         }
-        let end = End { world: Arc::downgrade(world), own: faulty, life: Life::new() };
+        let end = Endpoint { world: Arc::downgrade(world), own: faulty, life: Life::new() };
         let identity = Identity { cluster: CLUSTER, node: NodeId(faulty) };
         let diskless = Diskless { identity, transport: Arc::new(end) };
 
@@ -133,33 +133,33 @@ fn with_one_disk_low_full_or_hung_the_others_commit_and_its_member_follows() {
         }
 
         faults::end(world);
-        recovers(world).await;
+        assert_recovers(world).await;
     });
 }
 
 #[test]
-fn one_member_that_boots_from_an_older_disk_catches_up_and_nothing_is_lost() {
-    each_seed(async |world| {
+fn reverted_member_catches_up_without_data_loss() {
+    for_each_seed(async |world| {
         let mut rng = rng(world.seed, Stream::Faults);
         let reverted = world.runs().choose(&mut rng).unwrap().id;
         let old = image(world, reverted);
         let leader = *voters(world).choose(&mut rng).unwrap();
-        lead(world, leader).await;
+        make_leader(world, leader).await;
         add_bridges(world, leader, "new", rng.random_range(1..40)).await;
-        recovers(world).await;
+        assert_recovers(world).await;
         let site = world.run(leader).unwrap().node.state().topology.clone();
 
         boot_from(world, reverted, old).await;
 
-        recovers(world).await;
+        assert_recovers(world).await;
         assert_eq!(world.run(reverted).unwrap().node.state().topology, site);
-        excuse_raft(world);
+        ignore_raft_violations(world);
     });
 }
 
 #[test]
-fn a_member_that_contradicts_a_reverted_majority_keeps_its_copy_and_the_majority_goes_on() {
-    each_seed(async |world| {
+fn member_detects_reverted_majority_and_keeps_its_data() {
+    for_each_seed(async |world| {
         let mut rng = rng(world.seed, Stream::Faults);
         let mut voters = voters(world);
         voters.shuffle(&mut rng);
@@ -168,7 +168,7 @@ fn a_member_that_contradicts_a_reverted_majority_keeps_its_copy_and_the_majority
         let images: Vec<_> = others.map(|id| (id, image(world, id))).collect();
         // The keeper's term ends up below, at or above the majority's.
         for _ in 0..rng.random_range(0..4) {
-            lead(world, *voters.choose(&mut rng).unwrap()).await;
+            make_leader(world, *voters.choose(&mut rng).unwrap()).await;
         }
         add_bridges(world, keeper, "kept", rng.random_range(20..30)).await;
         let site = world.run(keeper).unwrap().node.state().topology.clone();
@@ -210,8 +210,8 @@ fn a_member_that_contradicts_a_reverted_majority_keeps_its_copy_and_the_majority
         assert_eq!(world.run(keeper).unwrap().node.state().topology, site);
 
         // Apply the documented remedy for LOG_DIVERGED.
-        repair::replace(world, keeper, repair::lose(world, keeper).unwrap());
-        recovers(world).await;
-        excuse_raft(world);
+        repair::replace(world, keeper, repair::mark_lost(world, keeper).unwrap());
+        assert_recovers(world).await;
+        ignore_raft_violations(world);
     });
 }

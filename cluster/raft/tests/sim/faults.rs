@@ -24,22 +24,22 @@ fn millis(rng: &mut StdRng, range: std::ops::Range<u64>) -> Duration {
 /// Injects faults for the duration that the plan sets.
 pub(crate) async fn run(world: Arc<World>) {
     let mut rng = rng(world.seed, Stream::Faults);
-    let until = Instant::now() + world.plan.unsafe_for;
+    let until = Instant::now() + world.plan.fault_duration;
     while Instant::now() < until {
         let pause = world.plan.pause.as_millis() as u64;
         tokio::time::sleep(millis(&mut rng, 10..pause)).await;
-        one(&world, &mut rng);
+        inject_fault(&world, &mut rng);
     }
 }
 
-fn one(world: &Arc<World>, rng: &mut StdRng) {
+fn inject_fault(world: &Arc<World>, rng: &mut StdRng) {
     let ids: Vec<u64> = world.machines.lock().keys().copied().collect();
     let Some(&one) = ids.choose(rng) else { return };
     let span = millis(rng, 100..4000);
     match rng.random_range(0..100) {
-        0..12 => split(world, rng, &ids, span),
+        0..12 => partition(world, rng, &ids, span),
         12..20 => isolate(world, rng, &ids, span),
-        20..30 => one_way(world, rng, &ids, span),
+        20..30 => cut_one_way(world, rng, &ids, span),
         30..45 => world.end(one, Ending::Crashed, Some(span)),
         45..55 => world.end(one, Ending::Killed, Some(span)),
         55..60 => {
@@ -49,10 +49,10 @@ fn one(world: &Arc<World>, rng: &mut StdRng) {
                 world.end(id, Ending::Crashed, Some(span));
             }
         }
-        60..64 => full_disk(world, one, span),
-        64..68 => hung_disk(world, one, span * 2),
-        68..72 => failing_disk(world, one, span),
-        72..78 => flip(world, rng, one, span),
+        60..64 => fill_disk(world, one, span),
+        64..68 => hang_disk(world, one, span * 2),
+        68..72 => fail_disk(world, one, span),
+        72..78 => corrupt_disk(world, rng, one, span),
         78..88 => {
             let skew = rng.random_range(-SKEW..=SKEW);
             world.trace.event(format_args!("the clock of {one} is wrong by {skew} ms"));
@@ -75,7 +75,7 @@ fn cut(world: &World, from: &[u64], to: &[u64], span: Duration) {
 }
 
 /// Partitions the members into two groups.
-fn split(world: &World, rng: &mut StdRng, ids: &[u64], span: Duration) {
+fn partition(world: &World, rng: &mut StdRng, ids: &[u64], span: Duration) {
     let mut ids = ids.to_vec();
     ids.shuffle(rng);
     let at = rng.random_range(0..=ids.len());
@@ -100,7 +100,7 @@ fn isolate(world: &World, rng: &mut StdRng, ids: &[u64], span: Duration) {
     }
 }
 
-fn one_way(world: &World, rng: &mut StdRng, ids: &[u64], span: Duration) {
+fn cut_one_way(world: &World, rng: &mut StdRng, ids: &[u64], span: Duration) {
     for _ in 0..rng.random_range(1..4) {
         let (Some(a), Some(b)) = (ids.choose(rng), ids.choose(rng)) else { return };
         world.trace.event(format_args!("nothing gets from {a} to {b} for {span:?}"));
@@ -108,29 +108,29 @@ fn one_way(world: &World, rng: &mut StdRng, ids: &[u64], span: Duration) {
     }
 }
 
-fn full_disk(world: &World, id: u64, span: Duration) {
+fn fill_disk(world: &World, id: u64, span: Duration) {
     let Some(disk) = world.machines.lock().get(&id).map(|machine| machine.disk.clone()) else {
         return;
     };
     world.trace.event(format_args!("the disk of {id} is full for {span:?}"));
-    disk.full(true);
+    disk.set_full(true);
     tokio::spawn(async move {
         tokio::time::sleep(span).await;
-        disk.full(false);
+        disk.set_full(false);
     });
 }
 
-fn hung_disk(world: &World, id: u64, span: Duration) {
+fn hang_disk(world: &World, id: u64, span: Duration) {
     let Some(run) = world.run(id) else { return };
     world.trace.event(format_args!("the disk of {id} hangs for {span:?}"));
-    run.store.hang(true);
+    run.store.set_hung(true);
     tokio::spawn(async move {
         tokio::time::sleep(span).await;
-        run.store.hang(false);
+        run.store.set_hung(false);
     });
 }
 
-fn failing_disk(world: &World, id: u64, span: Duration) {
+fn fail_disk(world: &World, id: u64, span: Duration) {
     let Some(disk) = world.machines.lock().get(&id).map(|machine| machine.disk.clone()) else {
         return;
     };
@@ -144,13 +144,13 @@ fn failing_disk(world: &World, id: u64, span: Duration) {
 
 /// Corrupts one disk, but only while all others are healthy: the cluster could not recover from
 /// more.
-fn flip(world: &World, rng: &mut StdRng, id: u64, span: Duration) {
-    if !repair::is_whole(world) {
+fn corrupt_disk(world: &World, rng: &mut StdRng, id: u64, span: Duration) {
+    if !repair::is_healthy(world) {
         return;
     }
     world.end(id, Ending::Killed, Some(span));
     if let Some(machine) = world.machines.lock().get_mut(&id) {
-        machine.is_harmed = true;
+        machine.is_corrupted = true;
         for _ in 0..rng.random_range(1..20) {
             machine.disk.flip_bit(rng.random());
         }
@@ -172,21 +172,21 @@ fn transfer(world: &Arc<World>, rng: &mut StdRng, ids: &[u64]) {
 
 /// Replaces a member with a new one.
 fn change_members(world: &Arc<World>, id: u64) {
-    if !repair::is_whole(world) {
+    if !repair::is_healthy(world) {
         return;
     }
-    let Some(role) = repair::lose(world, id) else { return };
+    let Some(role) = repair::mark_lost(world, id) else { return };
     world.trace.event(format_args!("{id} is to be replaced"));
     repair::replace(world, id, role);
 }
 
 /// Ends all network and disk faults.
 pub(crate) fn end(world: &World) {
-    world.net.calm(true);
+    world.net.set_calm(true);
     world.net.heal();
-    world.runs().iter().for_each(|run| run.store.hang(false));
+    world.runs().iter().for_each(|run| run.store.set_hung(false));
     for machine in world.machines.lock().values() {
-        machine.disk.full(false);
+        machine.disk.set_full(false);
         machine.disk.fail_syncs(false);
     }
 }

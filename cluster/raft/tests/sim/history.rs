@@ -8,7 +8,7 @@ use bridge_model::replicated::Replicated;
 pub(crate) type Links = BTreeMap<u16, String>;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum What {
+pub(crate) enum Request {
     /// Creates a link that must not exist.
     Create { vid: u16, bridge: String },
     /// Points an existing link at another bridge.
@@ -20,7 +20,7 @@ pub(crate) enum What {
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Told {
+pub(crate) enum Response {
     /// The change was applied and produced this revision.
     Done(u64),
     /// The site was already as requested at this revision.
@@ -40,10 +40,10 @@ pub(crate) enum Told {
 pub(crate) struct Op {
     /// The request's name, which is recorded as the origin in the site's history.
     pub(crate) name: String,
-    pub(crate) what: What,
+    pub(crate) what: Request,
     pub(crate) asked: u64,
     /// The time and content of the response; `None` if there was none.
-    pub(crate) told: Option<(u64, Told)>,
+    pub(crate) response: Option<(u64, Response)>,
 }
 
 #[derive(Debug, Default)]
@@ -54,30 +54,30 @@ pub(crate) struct History {
 
 impl History {
     /// Records a request and returns its index.
-    pub(crate) fn asks(&mut self, name: String, what: What) -> usize {
+    pub(crate) fn record_request(&mut self, name: String, what: Request) -> usize {
         self.now += 1;
-        self.ops.push(Op { name, what, asked: self.now, told: None });
+        self.ops.push(Op { name, what, asked: self.now, response: None });
         self.ops.len() - 1
     }
 
     /// Records the response to a request.
-    pub(crate) fn is_told(&mut self, op: usize, told: Told) {
+    pub(crate) fn record_response(&mut self, op: usize, response: Response) {
         self.now += 1;
-        self.ops[op].told = Some((self.now, told));
+        self.ops[op].response = Some((self.now, response));
     }
 
     /// The newest revision that was acknowledged to a client.
     pub(crate) fn newest(&self) -> u64 {
-        let revision = |op: &Op| match op.told {
-            Some((_, Told::Done(revision))) => Some(revision),
+        let revision = |op: &Op| match op.response {
+            Some((_, Response::Done(revision))) => Some(revision),
             _ => None,
         };
         self.ops.iter().filter_map(revision).max().unwrap_or(0)
     }
 
-    /// How many changes were acknowledged.
+    /// Number of acknowledged changes.
     pub(crate) fn acknowledged(&self) -> u64 {
-        let done = |op: &&Op| matches!(op.told, Some((_, Told::Done(_))));
+        let done = |op: &&Op| matches!(op.response, Some((_, Response::Done(_))));
         self.ops.iter().filter(done).count() as u64
     }
 }

@@ -16,22 +16,22 @@ use rand::Rng as _;
 use rand::rngs::StdRng;
 use tokio::time::Instant;
 
-use crate::net::End;
+use crate::net::Endpoint;
 use crate::world::{CLUSTER, Run, World, author};
 
 /// Number of MAC addresses that move between members.
-pub(crate) const STATIONS: u64 = 8;
+pub(crate) const MAC_COUNT: u64 = 8;
 const PORTS: u8 = 3;
 /// Interval at which a member polls its registry for gossip to send.
-const LOOK: Duration = Duration::from_millis(100);
+const POLL_INTERVAL: Duration = Duration::from_millis(100);
 /// Timeout of a gossip call.
-const LIMIT: Duration = Duration::from_secs(2);
+const CALL_TIMEOUT: Duration = Duration::from_secs(2);
 
 /// A member's registry and its MAC table.
 pub(crate) struct MacHost {
     pub(crate) registry: Registry,
     space: DomainId,
-    places: Vec<PortId>,
+    ports: Vec<PortId>,
     /// Remote MACs and their owners, as installed by the registry.
     pub(crate) table: BTreeMap<u64, NodeId>,
     /// Local MACs and their ports.
@@ -51,29 +51,29 @@ impl MacHost {
         let mut registry = Registry::new(node, limits);
         let space =
             registry.domain(&MacDomain { bridge: "b0".parse().unwrap(), payload_vid: None });
-        let place = |port: u8| registry.port(&format!("p{port}").parse().unwrap());
-        let places = (0..PORTS).map(place).collect();
+        let add_port = |port: u8| registry.port(&format!("p{port}").parse().unwrap());
+        let ports = (0..PORTS).map(add_port).collect();
         let (table, local) = (BTreeMap::new(), BTreeMap::new());
-        Self { registry, space, places, table, local, has_begun: false }
+        Self { registry, space, ports, table, local, has_begun: false }
     }
 
     /// Learns the source MAC of a received frame.
-    pub(crate) fn seen(&mut self, now: Duration, mac: u64, port: u8) {
+    pub(crate) fn learn(&mut self, now: Duration, mac: u64, port: u8) {
         // As in the real MAC table, an unchanged entry raises no event.
         if self.local.insert(mac, port) != Some(port) || self.table.contains_key(&mac) {
-            self.registry.learned(now, self.space, mac, self.places[usize::from(port)]);
+            self.registry.learned(now, self.space, mac, self.ports[usize::from(port)]);
         }
-        self.follow();
+        self.apply_effects();
     }
 
     fn gone(&mut self, now: Duration, mac: u64) {
         if self.local.remove(&mac).is_some() {
             self.registry.gone(now, self.space, mac);
-            self.follow();
+            self.apply_effects();
         }
     }
 
-    fn follow(&mut self) {
+    fn apply_effects(&mut self) {
         loop {
             let effects = self.registry.effects(7);
             if effects.is_empty() {
@@ -99,26 +99,26 @@ impl MacHost {
     fn receive(&mut self, now: Duration, from: NodeId, gossip: &GossipRequest) -> Receipt {
         let Some(macs) = &gossip.macs else { return Receipt::default() };
         let receipt = self.registry.receive(now, from, macs);
-        self.follow();
+        self.apply_effects();
         receipt
     }
 
     /// Whether this member announces the MAC as local.
     pub(crate) fn announces(&self, mac: u64) -> bool {
-        self.registry.own_macs().iter().any(|(_, station, _)| *station == mac)
+        self.registry.own_macs().iter().any(|(_, announced, _)| *announced == mac)
     }
 }
 
 /// Handles gossip itself, and passes all other requests to the node.
 #[derive(Debug)]
-pub(crate) struct Front {
+pub(crate) struct GossipHandler {
     pub(crate) node: Arc<dyn Handler>,
     pub(crate) macs: Arc<Mutex<MacHost>>,
     pub(crate) begin: Instant,
 }
 
 #[tonic::async_trait]
-impl Handler for Front {
+impl Handler for GossipHandler {
     async fn handle(&self, request: PeerRequest) -> PeerResponse {
         let Some(peer_request::Message::Gossip(gossip)) = &request.message else {
             return self.node.handle(request).await;
@@ -145,7 +145,7 @@ pub(crate) fn begin(world: &Arc<World>, run: &Run) {
     let (own, world) = (run.clone(), Arc::clone(world));
     tokio::spawn(async move {
         let life = own.life.clone();
-        life.during(speak(&world, &own)).await;
+        life.during(run_gossip(&world, &own)).await;
     });
 }
 
@@ -163,8 +163,9 @@ async fn get_incarnation(world: &World, run: &Run) {
     }
 }
 
-async fn speak(world: &Arc<World>, run: &Run) {
-    let end = Arc::new(End { world: Arc::downgrade(world), own: run.id, life: run.life.clone() });
+async fn run_gossip(world: &Arc<World>, run: &Run) {
+    let end =
+        Arc::new(Endpoint { world: Arc::downgrade(world), own: run.id, life: run.life.clone() });
     loop {
         let state = run.node.state();
         let others: BTreeSet<NodeId> =
@@ -178,7 +179,7 @@ async fn speak(world: &Arc<World>, run: &Run) {
             for other in &others {
                 macs.registry.add_peer(*other, [&"b0".parse().unwrap()]);
             }
-            macs.follow();
+            macs.apply_effects();
             if macs.has_begun {
                 let next = |id: &NodeId| Some((*id, macs.registry.next(now, *id)?));
                 others.iter().filter_map(next).collect()
@@ -198,24 +199,26 @@ async fn speak(world: &Arc<World>, run: &Run) {
             };
             let (end, macs) = (Arc::clone(&end), Arc::clone(&run.macs));
             tokio::spawn(async move {
-                let answer = end.call(&to, request, LIMIT).await;
+                let answer = end.call(&to, request, CALL_TIMEOUT).await;
                 let mut macs = macs.lock();
                 match answer {
-                    Ok(PeerResponse { message: Some(peer_response::Message::Gossip(said)) }) => {
-                        let (incarnation, upto) = (said.incarnation, said.upto);
-                        let receipt = Receipt { incarnation, upto, resync: said.resync };
+                    Ok(PeerResponse {
+                        message: Some(peer_response::Message::Gossip(response)),
+                    }) => {
+                        let (incarnation, upto) = (response.incarnation, response.upto);
+                        let receipt = Receipt { incarnation, upto, resync: response.resync };
                         macs.registry.acknowledged(id, receipt);
                     }
                     _ => macs.registry.failed(id),
                 }
             });
         }
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
     }
 }
 
 /// Learns and ages out MACs on random members until the workload ends.
-pub(crate) async fn frames(world: Arc<World>, mut rng: StdRng) {
+pub(crate) async fn move_macs(world: Arc<World>, mut rng: StdRng) {
     while !world.workload.is_over() {
         tokio::time::sleep(Duration::from_millis(rng.random_range(5..150))).await;
         let runs = world.runs();
@@ -223,13 +226,13 @@ pub(crate) async fn frames(world: Arc<World>, mut rng: StdRng) {
             continue;
         }
         let run = &runs[rng.random_range(0..runs.len())];
-        let (mac, port) = (rng.random_range(1..=STATIONS), rng.random_range(0..PORTS));
+        let (mac, port) = (rng.random_range(1..=MAC_COUNT), rng.random_range(0..PORTS));
         let now = world.begin.elapsed();
         let mut macs = run.macs.lock();
         if rng.random_bool(0.2) {
             macs.gone(now, mac);
         } else {
-            macs.seen(now, mac, port);
+            macs.learn(now, mac, port);
         }
     }
 }

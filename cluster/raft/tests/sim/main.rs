@@ -2,7 +2,7 @@
 //! seed decides, checked against invariants.
 //!
 //! ```text
-//!   faults --> net, disks, clocks --> nodes <-- clients, watchers, stations
+//!   faults --> net, disks, clocks --> nodes <-- clients, watchers, MACs
 //!                                       |
 //!                       trace (digest)  +--> invariants: one file each
 //! ```
@@ -45,7 +45,7 @@ use self::run::Outcome;
 /// Number of seeds in the ordinary test run, which is a debug build.
 const SEEDS: u64 = 10;
 
-fn number(variable: &str) -> Option<u64> {
+fn env_number(variable: &str) -> Option<u64> {
     let text = std::env::var(variable).ok()?;
     Some(text.parse().unwrap_or_else(|_| panic!("{variable}={text}: not a number")))
 }
@@ -58,15 +58,15 @@ fn report(outcome: &Outcome) {
 
 #[test]
 fn no_seed_violates_an_invariant() {
-    if let Some(seed) = number("SLUICE_SIM_SEED") {
+    if let Some(seed) = env_number("SLUICE_SIM_SEED") {
         let outcome = run::run(seed, None, true);
         report(&outcome);
         println!("seed {seed}: {}", outcome.summary());
         assert!(outcome.violations.is_empty(), "seed {seed} violates {:?}", outcome.names());
         return;
     }
-    let first = number("SLUICE_SIM_FROM").unwrap_or(1);
-    let count = number("SLUICE_SIM_SEEDS").unwrap_or(SEEDS);
+    let first = env_number("SLUICE_SIM_FROM").unwrap_or(1);
+    let count = env_number("SLUICE_SIM_SEEDS").unwrap_or(SEEDS);
     #[expect(clippy::disallowed_methods, reason = "how long it really takes")]
     let begin = Instant::now();
     let mut failed = Vec::new();
@@ -104,7 +104,7 @@ fn a_seed_has_one_trace() {
 }
 
 /// Runs seeds until `invariant` detects the planted bug.
-fn caught(bug: Bug, invariant: &str, within: u64) {
+fn assert_caught(bug: Bug, invariant: &str, within: u64) {
     let mut others = Vec::new();
     for seed in 1..=within {
         let outcome = run::run(seed, Some(bug), false);
@@ -118,21 +118,21 @@ fn caught(bug: Bug, invariant: &str, within: u64) {
 }
 
 #[test]
-fn a_disk_that_acknowledges_before_it_has_stored_is_caught() {
-    caught(Bug::AcknowledgesBeforeSync, invariants::NOTHING_LOST, 40);
+fn skipped_sync_is_caught() {
+    assert_caught(Bug::AcknowledgesBeforeSync, invariants::NOTHING_LOST, 40);
 }
 
 #[test]
-fn a_vote_that_is_forgotten_over_a_crash_is_caught() {
-    caught(Bug::ForgetsItsVote, invariants::ELECTION_SAFETY, 40);
+fn lost_vote_is_caught() {
+    assert_caught(Bug::ForgetsItsVote, invariants::ELECTION_SAFETY, 40);
 }
 
 #[test]
-fn a_change_that_is_delivered_twice_is_caught() {
-    caught(Bug::DeliversTwice, invariants::LINEARIZABLE, 40);
+fn duplicated_change_is_caught() {
+    assert_caught(Bug::DeliversTwice, invariants::LINEARIZABLE, 40);
 }
 
 #[test]
-fn a_read_that_asks_nobody_is_caught() {
-    caught(Bug::ReadsWithoutAsking, invariants::LINEARIZABLE, 40);
+fn stale_local_read_is_caught() {
+    assert_caught(Bug::ReadsLocally, invariants::LINEARIZABLE, 40);
 }

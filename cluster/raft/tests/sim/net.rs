@@ -26,7 +26,7 @@ const SLOWEST: u64 = 300;
 pub(crate) struct Net {
     inner: Mutex<Inner>,
     lost: f64,
-    doubled: f64,
+    duplicated: f64,
     slow: f64,
 }
 
@@ -39,11 +39,11 @@ struct Inner {
     /// The handlers of the running members.
     listening: BTreeMap<u64, (Arc<dyn Handler>, Life)>,
     /// Minimum latency of each directed link, in microseconds.
-    ways: BTreeMap<(u64, u64), u64>,
+    latencies: BTreeMap<(u64, u64), u64>,
 }
 
 /// The delays of a request, its duplicate and its response. `None` means not delivered.
-struct Fate {
+struct Delays {
     there: Option<Duration>,
     again: Option<Duration>,
     back: Option<Duration>,
@@ -56,14 +56,14 @@ impl Net {
             calm: true,
             cut: BTreeMap::new(),
             listening: BTreeMap::new(),
-            ways: BTreeMap::new(),
+            latencies: BTreeMap::new(),
         };
-        let (lost, doubled, slow) = (plan.lost, plan.doubled, plan.slow);
-        Self { inner: Mutex::new(inner), lost, doubled, slow }
+        let (lost, duplicated, slow) = (plan.lost, plan.duplicated, plan.slow);
+        Self { inner: Mutex::new(inner), lost, duplicated, slow }
     }
 
     /// Turns random loss, delay and duplication off or on. Cut links stay cut.
-    pub(crate) fn calm(&self, calm: bool) {
+    pub(crate) fn set_calm(&self, calm: bool) {
         self.inner.lock().calm = calm;
     }
 
@@ -92,15 +92,21 @@ impl Net {
         inner.cut.get(&(from, to)).is_none_or(|until| *until <= Instant::now())
     }
 
-    fn fate(&self, from: u64, to: u64, doubles: bool, doubles_always: bool) -> Fate {
+    fn draw_delays(
+        &self,
+        from: u64,
+        to: u64,
+        may_duplicate: bool,
+        always_duplicates: bool,
+    ) -> Delays {
         let passes = (self.passes(from, to), self.passes(to, from));
         let mut inner = self.inner.lock();
         let there = self.delay(&mut inner, from, to);
         let back = self.delay(&mut inner, to, from);
         let again = self.delay(&mut inner, from, to);
-        let is_doubled = inner.rng.random_bool(self.doubled) && !inner.calm && doubles;
-        let again = again.filter(|_| is_doubled || doubles_always);
-        Fate {
+        let is_duplicated = inner.rng.random_bool(self.duplicated) && !inner.calm && may_duplicate;
+        let again = again.filter(|_| is_duplicated || always_duplicates);
+        Delays {
             there: there.filter(|_| passes.0),
             again: again.filter(|_| passes.0),
             back: back.filter(|_| passes.1),
@@ -108,9 +114,9 @@ impl Net {
     }
 
     fn delay(&self, inner: &mut Inner, from: u64, to: u64) -> Option<Duration> {
-        let Inner { rng, ways, calm, .. } = inner;
-        let way = *ways.entry((from, to)).or_insert_with(|| rng.random_range(100..2000));
-        let mut micros = way + rng.random_range(0..=way);
+        let Inner { rng, latencies, calm, .. } = inner;
+        let latency = *latencies.entry((from, to)).or_insert_with(|| rng.random_range(100..2000));
+        let mut micros = latency + rng.random_range(0..=latency);
         let (is_slow, is_lost) = (rng.random_bool(self.slow), rng.random_bool(self.lost));
         let slow = rng.random_range(0..SLOWEST * 1000);
         if is_slow && !*calm {
@@ -121,13 +127,13 @@ impl Net {
 }
 
 /// One process's endpoint on the network.
-pub(crate) struct End {
+pub(crate) struct Endpoint {
     pub(crate) world: Weak<World>,
     pub(crate) own: u64,
     pub(crate) life: Life,
 }
 
-impl fmt::Debug for End {
+impl fmt::Debug for Endpoint {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("End").field("own", &self.own).finish_non_exhaustive()
     }
@@ -164,7 +170,7 @@ fn is_not_repeatable(request: &PeerRequest) -> bool {
 }
 
 #[tonic::async_trait]
-impl Transport for End {
+impl Transport for Endpoint {
     async fn call(
         &self,
         to: &Callee,
@@ -180,25 +186,25 @@ impl Transport for End {
             return unreachable("the caller is dead");
         }
         let (own, callee) = (self.own, to.node.0);
-        let octets = request.encode_to_vec();
-        world.trace.octets(&octets);
-        world.sends(own, &request);
+        let bytes = request.encode_to_vec();
+        world.trace.record_message(&bytes);
+        world.check_request(own, &request);
         // HTTP/2 delivers a call at most once, so non-idempotent requests are not duplicated.
         let is_change = is_not_repeatable(&request);
-        let doubles_always = is_change && world.bug == Some(Bug::DeliversTwice);
-        let fate = world.net.fate(own, callee, !is_change, doubles_always);
+        let always_duplicates = is_change && world.bug == Some(Bug::DeliversTwice);
+        let fate = world.net.draw_delays(own, callee, !is_change, always_duplicates);
         tracing::trace!(from = own, to = callee, what = kind(&request), "sent");
-        let (tell, told) = oneshot::channel();
+        let (sender, response) = oneshot::channel();
         if let Some(again) = fate.again {
-            let extra = again + Duration::from_millis(if doubles_always { 200 } else { 0 });
-            let delivery = Delivery { world: world.clone(), own, callee, octets: octets.clone() };
+            let extra = again + Duration::from_millis(if always_duplicates { 200 } else { 0 });
+            let delivery = Delivery { world: world.clone(), own, callee, bytes: bytes.clone() };
             tokio::spawn(async move {
                 tokio::time::sleep(extra).await;
                 delivery.deliver().await;
             });
         }
         if let Some(there) = fate.there {
-            let delivery = Delivery { world, own, callee, octets };
+            let delivery = Delivery { world, own, callee, bytes };
             tokio::spawn(async move {
                 tokio::time::sleep(there).await;
                 let answer = delivery.deliver().await;
@@ -206,23 +212,23 @@ impl Transport for End {
                     tokio::time::sleep(back).await;
                     if delivery.world.net.passes(callee, own) {
                         // The caller may have timed out.
-                        let _ = tell.send(answer);
+                        let _ = sender.send(answer);
                         return;
                     }
                 }
                 // The response is lost, so the caller waits for its timeout.
                 tokio::time::sleep_until(deadline).await;
-                drop(tell);
+                drop(sender);
             });
         } else {
             tokio::spawn(async move {
                 tokio::time::sleep_until(deadline).await;
-                drop(tell);
+                drop(sender);
             });
         }
-        match tokio::time::timeout_at(deadline, told).await {
+        match tokio::time::timeout_at(deadline, response).await {
             Ok(Ok(Delivered::Answered(answer))) if !self.life.is_over() => Ok(*answer),
-            Ok(Ok(Delivered::NobodyListens)) => unreachable("nobody listens there"),
+            Ok(Ok(Delivered::NoListener)) => unreachable("nobody listens there"),
             _ => {
                 tokio::time::sleep_until(deadline).await;
                 unreachable("no answer in time")
@@ -235,12 +241,12 @@ struct Delivery {
     world: Arc<World>,
     own: u64,
     callee: u64,
-    octets: Vec<u8>,
+    bytes: Vec<u8>,
 }
 
 enum Delivered {
     Answered(Box<PeerResponse>),
-    NobodyListens,
+    NoListener,
     /// The link is cut, or the receiver died while handling the request.
     Nothing,
 }
@@ -252,16 +258,16 @@ impl Delivery {
             return Delivered::Nothing;
         }
         let Some((handler, life)) = world.net.listener(self.callee) else {
-            return Delivered::NobodyListens;
+            return Delivered::NoListener;
         };
-        let request = PeerRequest::decode(&*self.octets).unwrap();
-        let asked = request.clone();
+        let request = PeerRequest::decode(&*self.bytes).unwrap();
+        let sent = request.clone();
         let Some(answer) = life.during(handler.handle(request)).await else {
             return Delivered::Nothing;
         };
-        let octets = answer.encode_to_vec();
-        world.trace.octets(&octets);
-        world.answers(self.callee, &asked, &answer);
-        Delivered::Answered(Box::new(PeerResponse::decode(&*octets).unwrap()))
+        let bytes = answer.encode_to_vec();
+        world.trace.record_message(&bytes);
+        world.check_response(self.callee, &sent, &answer);
+        Delivered::Answered(Box::new(PeerResponse::decode(&*bytes).unwrap()))
     }
 }

@@ -14,7 +14,7 @@ pub(crate) enum Stream {
     Net,
     Disk,
     Faults,
-    Stations,
+    Macs,
     Client(u64),
     Watcher(u64),
 }
@@ -25,7 +25,7 @@ pub(crate) fn rng(seed: u64, stream: Stream) -> StdRng {
         Stream::Net => 2,
         Stream::Disk => 3,
         Stream::Faults => 4,
-        Stream::Stations => 5,
+        Stream::Macs => 5,
         Stream::Client(client) => 100 + client,
         Stream::Watcher(watcher) => 200 + watcher,
     };
@@ -41,11 +41,11 @@ pub(crate) struct Plan {
     /// Probability that a message is lost.
     pub(crate) lost: f64,
     /// Probability that a message is duplicated.
-    pub(crate) doubled: f64,
+    pub(crate) duplicated: f64,
     /// Probability that a message is delayed by up to 300 ms.
     pub(crate) slow: f64,
     /// Duration of the fault phase.
-    pub(crate) unsafe_for: Duration,
+    pub(crate) fault_duration: Duration,
     /// Maximum interval between two faults.
     pub(crate) pause: Duration,
     pub(crate) timing: Timing,
@@ -60,9 +60,9 @@ impl Plan {
             hosts: rng.random_range(0..=1),
             clients: rng.random_range(3..=6),
             lost: [0.0, 0.01, 0.08][rng.random_range(0..3)],
-            doubled: [0.0, 0.02, 0.1][rng.random_range(0..3)],
+            duplicated: [0.0, 0.02, 0.1][rng.random_range(0..3)],
             slow: [0.0, 0.01, 0.05][rng.random_range(0..3)],
-            unsafe_for: Duration::from_secs(rng.random_range(10..=20)),
+            fault_duration: Duration::from_secs(rng.random_range(10..=20)),
             pause: Duration::from_millis(rng.random_range(300..=2500)),
             timing: Timing { snapshot_after, ..Timing::default() },
         }

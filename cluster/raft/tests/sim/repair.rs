@@ -13,14 +13,14 @@ use tokio::time::Instant;
 use crate::world::{Ending, World, author};
 
 /// Interval at which processes are polled.
-const LOOK: Duration = Duration::from_millis(50);
+const POLL_INTERVAL: Duration = Duration::from_millis(50);
 /// Delay before restarting a process that failed to start.
 const PAUSE: Duration = Duration::from_millis(400);
 
 /// Restarts stopped processes until the run ends.
 pub(crate) async fn supervise(world: Arc<World>) {
     loop {
-        tokio::time::sleep(LOOK).await;
+        tokio::time::sleep(POLL_INTERVAL).await;
         for run in world.runs() {
             let status = run.node.status();
             if let Some(why) = status.stopped {
@@ -42,11 +42,11 @@ pub(crate) async fn supervise(world: Arc<World>) {
                 Ok(()) => {
                     if let Some(machine) = world.machines.lock().get_mut(&id) {
                         // The store opened, so the flipped bits were harmless.
-                        machine.is_harmed = false;
+                        machine.is_corrupted = false;
                     }
                 }
                 Err(StoreError::Damaged { .. }) => {
-                    if lose(&world, id).is_some() {
+                    if mark_lost(&world, id).is_some() {
                         replace(&world, id, role);
                     }
                 }
@@ -62,10 +62,10 @@ pub(crate) async fn supervise(world: Arc<World>) {
 
 /// Marks a member for replacement and returns its role. Returns `None` while another member is
 /// damaged or being replaced.
-pub(crate) fn lose(world: &World, id: u64) -> Option<MemberRole> {
+pub(crate) fn mark_lost(world: &World, id: u64) -> Option<MemberRole> {
     let mut machines = world.machines.lock();
     let is_busy = |other: u64, machine: &crate::world::Machine| {
-        machine.is_lost || (machine.is_harmed && other != id)
+        machine.is_lost || (machine.is_corrupted && other != id)
     };
     if machines.iter().any(|(other, machine)| is_busy(*other, machine)) {
         // Retry a damaged member later.
@@ -83,10 +83,10 @@ pub(crate) fn lose(world: &World, id: u64) -> Option<MemberRole> {
 pub(crate) fn replace(world: &Arc<World>, id: u64, role: MemberRole) {
     let world = Arc::clone(world);
     tokio::spawn(async move {
-        admin(&world, Action::Expel(NodeId(id)), &[Reason::ResourceNotFound]).await;
+        propose_until_done(&world, Action::Expel(NodeId(id)), &[Reason::ResourceNotFound]).await;
         // The member may be the only voter, so keep it running until another one votes.
-        while !votes_without(&world, id) {
-            tokio::time::sleep(LOOK).await;
+        while !is_removed_from_voters(&world, id) {
+            tokio::time::sleep(POLL_INTERVAL).await;
         }
         world.trace.event(format_args!("{id} is removed"));
         world.end(id, Ending::Killed, None);
@@ -96,16 +96,16 @@ pub(crate) fn replace(world: &Arc<World>, id: u64, role: MemberRole) {
 }
 
 /// Whether the leader's set of voters excludes this member.
-fn votes_without(world: &World, id: u64) -> bool {
+fn is_removed_from_voters(world: &World, id: u64) -> bool {
     let voters = world.leader().map(|run| run.node.status().voters);
     voters.is_some_and(|voters| !voters.is_empty() && !voters.contains(&NodeId(id)))
 }
 
 /// Whether all planned members exist undamaged, and the planned number of them vote.
-pub(crate) fn is_whole(world: &World) -> bool {
+pub(crate) fn is_healthy(world: &World) -> bool {
     let voters = world.leader().map_or(0, |run| run.node.status().voters.len() as u64);
     let machines = world.machines.lock();
-    let is_sound = |machine: &crate::world::Machine| !machine.is_harmed && !machine.is_lost;
+    let is_sound = |machine: &crate::world::Machine| !machine.is_corrupted && !machine.is_lost;
     voters == world.plan.voters
         && machines.len() as u64 == world.plan.voters + world.plan.hosts
         && machines.values().all(is_sound)
@@ -119,10 +119,11 @@ pub(crate) async fn join(world: &Arc<World>, role: MemberRole) -> u64 {
     let digest = TokenDigest(digest);
     let (name, purpose) = (format!("token-{}", member.id), Purpose::Join(role));
     let token = Token { digest, name, purpose, expires: WallTime(u64::MAX / 2) };
-    admin(world, Action::Mint(token), &[Reason::ResourceExists]).await;
+    propose_until_done(world, Action::Mint(token), &[Reason::ResourceExists]).await;
     let admit =
         Action::Admit { member: member.clone(), token: digest, supported: LogVersion::NEWEST };
-    let done = admin(world, admit, &[Reason::TokenInvalid, Reason::MemberExists]).await;
+    let done =
+        propose_until_done(world, admit, &[Reason::TokenInvalid, Reason::MemberExists]).await;
     let id = match done {
         Some(Answer::Numbered(id)) => id.0,
         // The member was admitted, but the response was lost.
@@ -151,11 +152,11 @@ pub(crate) async fn join(world: &Arc<World>, role: MemberRole) -> u64 {
 
 /// Proposes at each member in turn until the action succeeds, or fails with a reason in `done`,
 /// which means that an earlier attempt succeeded.
-async fn admin(world: &World, action: Action, done: &[Reason]) -> Option<Answer> {
+async fn propose_until_done(world: &World, action: Action, done: &[Reason]) -> Option<Answer> {
     loop {
         for run in world.runs() {
-            let asked = run.node.propose(action.clone(), author("operator", ""), None);
-            match run.life.during(asked).await {
+            let proposal = run.node.propose(action.clone(), author("operator", ""), None);
+            match run.life.during(proposal).await {
                 Some(Ok(proposed)) => return Some(proposed.answer),
                 Some(Err(failure)) if done.contains(&failure.reason) => return None,
                 _ => {}

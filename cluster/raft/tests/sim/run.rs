@@ -19,13 +19,13 @@ use crate::invariants::{
     LINEARIZABLE, LIVENESS, LOG_MATCHING, MACS_CONVERGE, NOTHING_LOST, PANIC, UNIQUE_LINK, WATCH,
     linearizable, macs_converge, nothing_lost,
 };
-use crate::macs::STATIONS;
+use crate::macs::MAC_COUNT;
 use crate::plan::{Stream, rng};
 use crate::world::{Run, World, author};
 use crate::{clients, faults, macs, repair, watchers};
 
 /// Time allowed for the cluster to recover after the faults end.
-const PATIENCE: Duration = Duration::from_secs(60);
+const RECOVERY_TIMEOUT: Duration = Duration::from_secs(60);
 const WATCHERS: u64 = 2;
 
 thread_local! {
@@ -62,7 +62,7 @@ fn count_panics() {
         let before = std::panic::take_hook();
         std::panic::set_hook(Box::new(move |info| {
             // In debug builds redb may panic when it opens a damaged store.
-            if !info.location().is_some_and(|place| place.file().contains("redb-")) {
+            if !info.location().is_some_and(|location| location.file().contains("redb-")) {
                 PANICS.with(|count| count.set(count.get() + 1));
                 before(info);
             }
@@ -71,15 +71,15 @@ fn count_panics() {
 }
 
 /// Runs a seed, optionally with a planted bug.
-pub(crate) fn run(seed: u64, bug: Option<Bug>, tells: bool) -> Outcome {
-    play(seed, bug, tells, live)
+pub(crate) fn run(seed: u64, bug: Option<Bug>, verbose: bool) -> Outcome {
+    run_scenario(seed, bug, verbose, run_phases)
 }
 
 /// Runs a scenario in the world of a seed.
-pub(crate) fn play(
+pub(crate) fn run_scenario(
     seed: u64,
     bug: Option<Bug>,
-    tells: bool,
+    verbose: bool,
     scenario: impl AsyncFnOnce(&Arc<World>),
 ) -> Outcome {
     count_panics();
@@ -90,20 +90,20 @@ pub(crate) fn play(
     builder.rng_seed(tokio::runtime::RngSeed::from_bytes(&seed.to_le_bytes()));
     let runtime = builder.build().unwrap();
     let world = runtime.block_on(async {
-        let world = World::new(seed, bug, tells);
+        let world = World::new(seed, bug, verbose);
         let done = tokio::time::timeout(Duration::from_secs(600), scenario(&world)).await;
         if done.is_err() {
-            world.violate(LIVENESS, "the run does not end".to_owned());
+            world.record_violation(LIVENESS, "the run does not end".to_owned());
         }
         world
     });
     let panics = PANICS.with(Cell::get) - panics;
     if panics > 0 {
-        world.violate(PANIC, format!("{panics} panics"));
+        world.record_violation(PANIC, format!("{panics} panics"));
     }
     drop(runtime);
     let violations = std::mem::take(&mut *world.violations.lock());
-    if !violations.is_empty() && bug.is_none() && !tells {
+    if !violations.is_empty() && bug.is_none() && !verbose {
         world.trace.tail().iter().for_each(|line| println!("    {line}"));
     }
     let history = world.history.lock();
@@ -117,22 +117,22 @@ pub(crate) fn play(
     }
 }
 
-async fn live(world: &Arc<World>) {
-    if !found(world).await {
+async fn run_phases(world: &Arc<World>) {
+    if !create_cluster(world).await {
         return;
     }
-    let mut beside = JoinSet::new();
-    beside.spawn(repair::supervise(Arc::clone(world)));
-    beside.spawn(look(Arc::clone(world)));
+    let mut background = JoinSet::new();
+    background.spawn(repair::supervise(Arc::clone(world)));
+    background.spawn(monitor(Arc::clone(world)));
     for watcher in 0..WATCHERS {
-        beside.spawn(watchers::watcher(Arc::clone(world), watcher));
+        background.spawn(watchers::watcher(Arc::clone(world), watcher));
     }
     let mut workload = JoinSet::new();
     for client in 0..world.plan.clients {
-        workload.spawn(clients::client(Arc::clone(world), client));
+        workload.spawn(clients::run_client(Arc::clone(world), client));
     }
-    workload.spawn(macs::frames(Arc::clone(world), rng(world.seed, Stream::Stations)));
-    world.net.calm(false);
+    workload.spawn(macs::move_macs(Arc::clone(world), rng(world.seed, Stream::Macs)));
+    world.net.set_calm(false);
     faults::run(Arc::clone(world)).await;
     world.trace.event(format_args!("no more faults"));
     faults::end(world);
@@ -141,13 +141,13 @@ async fn live(world: &Arc<World>) {
     world.workload.end();
     while workload.join_next().await.is_some() {}
     faults::end(world);
-    become_whole(world).await;
-    beside.shutdown().await;
-    judge(world).await;
+    await_recovery(world).await;
+    background.shutdown().await;
+    check(world).await;
 }
 
 /// Creates the cluster: founds it on one member and joins the others.
-pub(crate) async fn found(world: &Arc<World>) -> bool {
+pub(crate) async fn create_cluster(world: &Arc<World>) -> bool {
     let first = world.new_member(MemberRole::Gateway);
     let id = first.id.0;
     world.add_machine(id, MemberRole::Gateway);
@@ -160,27 +160,27 @@ pub(crate) async fn found(world: &Arc<World>) -> bool {
     }
     let node = world.run(id).unwrap().node;
     node.propose(clients::first_site(), author("operator", "site"), None).await.unwrap();
-    until(world, "all are there", |world| all_agree(world, world.plan.voters)).await
+    wait_until(world, "all are there", |world| all_agree(world, world.plan.voters)).await
 }
 
 /// Periodically checks the site and the log of every running member.
-async fn look(world: Arc<World>) {
-    let mut turn = 0_u64;
+async fn monitor(world: Arc<World>) {
+    let mut iteration = 0_u64;
     loop {
         tokio::time::sleep(Duration::from_millis(40)).await;
-        turn += 1;
+        iteration += 1;
         for run in world.runs() {
-            see(&world, &run);
-            if turn.is_multiple_of(25) {
+            check_site(&world, &run);
+            if iteration.is_multiple_of(25) {
                 world.check_log(run.id, &run.store, false).await;
             }
         }
     }
 }
 
-fn see(world: &World, run: &Run) {
-    let verdict = world.observed.lock().sites.sees(run.id, &run.node.state());
-    world.judge(UNIQUE_LINK, verdict);
+fn check_site(world: &World, run: &Run) {
+    let verdict = world.observed.lock().sites.observe(run.id, &run.node.state());
+    world.check(UNIQUE_LINK, verdict);
 }
 
 impl World {
@@ -194,23 +194,23 @@ impl World {
         let all = (Bound::Unbounded::<u64>, Bound::Unbounded::<u64>);
         // A failed store cannot be read.
         let Ok(entries) = log.try_get_log_entries(all).await else { return };
-        let verdict = self.observed.lock().logs.sees(id, &entries, applied);
-        self.judge(LOG_MATCHING, verdict);
+        let verdict = self.observed.lock().logs.observe(id, &entries, applied);
+        self.check(LOG_MATCHING, verdict);
     }
 }
 
 /// Waits for a condition, and records a liveness violation on timeout.
-pub(crate) async fn until(
+pub(crate) async fn wait_until(
     world: &World,
     what: &str,
     mut met: impl FnMut(&World) -> Result<(), String>,
 ) -> bool {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
     loop {
         let Err(why) = met(world) else { return true };
         if Instant::now() >= deadline {
             let all: Vec<_> = world.runs().iter().map(|run| run.node.status()).collect();
-            world.violate(LIVENESS, format!("it never came about that {what}: {why}"));
+            world.record_violation(LIVENESS, format!("it never came about that {what}: {why}"));
             world.trace.event(format_args!("{all:#?}"));
             return false;
         }
@@ -249,9 +249,9 @@ pub(crate) fn all_agree(world: &World, voters: u64) -> Result<(), String> {
 }
 
 /// The liveness phase.
-async fn become_whole(world: &Arc<World>) {
+async fn await_recovery(world: &Arc<World>) {
     let voters = world.plan.voters;
-    if !until(world, "all agree", |world| all_agree(world, voters)).await {
+    if !wait_until(world, "all agree", |world| all_agree(world, voters)).await {
         return;
     }
     // Every member must be able to write, and all must apply those writes.
@@ -260,20 +260,20 @@ async fn become_whole(world: &Arc<World>) {
             bridge_model::replicated::Action::Begin(bridge_model::replicated::NodeId(run.id));
         let written = run.node.propose(action, author("member", ""), None).await;
         if let Err(failure) = written {
-            world.violate(LIVENESS, format!("{} cannot write: {failure}", run.id));
+            world.record_violation(LIVENESS, format!("{} cannot write: {failure}", run.id));
         }
     }
-    until(world, "all agree again", |world| all_agree(world, voters)).await;
+    wait_until(world, "all agree again", |world| all_agree(world, voters)).await;
     let revision = world.runs()[0].node.state().revision.0;
-    until(world, "all watches are at the end", |world| {
+    wait_until(world, "all watches are at the end", |world| {
         let reached = world.observed.lock().watches.reached(revision);
         if reached { Ok(()) } else { Err(format!("{revision} was not seen")) }
     })
     .await;
-    stations_settle(world).await;
+    check_macs_converge(world).await;
 }
 
-async fn stations_settle(world: &Arc<World>) {
+async fn check_macs_converge(world: &Arc<World>) {
     let settled = |world: &World| {
         let runs = world.runs();
         if runs.iter().any(|run| !run.macs.lock().has_begun) {
@@ -285,33 +285,33 @@ async fn stations_settle(world: &Arc<World>) {
     // than any other member's entry.
     for held in [Duration::ZERO, Duration::from_secs(2)] {
         tokio::time::sleep(held).await;
-        if let Err(why) = wait(settled, world).await {
-            world.violate(MACS_CONVERGE, why);
+        if let Err(why) = poll_until(settled, world).await {
+            world.record_violation(MACS_CONVERGE, why);
             return;
         }
     }
     // A MAC learned now must supersede all earlier entries, on whichever member it is learned.
-    let mut draw = rng(world.seed ^ 1, Stream::Stations);
+    let mut draw = rng(world.seed ^ 1, Stream::Macs);
     let runs = world.runs();
     let mut newest = BTreeMap::new();
-    for mac in 1..=STATIONS {
+    for mac in 1..=MAC_COUNT {
         let run = &runs[draw.random_range(0..runs.len())];
-        run.macs.lock().seen(world.begin.elapsed(), mac, 0);
+        run.macs.lock().learn(world.begin.elapsed(), mac, 0);
         newest.insert(mac, run.id);
     }
     let settled = |world: &World| {
         let owners = macs_converge::owners(&world.runs())?;
         if owners == newest { Ok(()) } else { Err(format!("{owners:?}, not {newest:?}")) }
     };
-    let verdict = wait(settled, world).await;
-    world.judge(MACS_CONVERGE, verdict);
+    let verdict = poll_until(settled, world).await;
+    world.check(MACS_CONVERGE, verdict);
 }
 
-async fn wait(
+async fn poll_until(
     mut met: impl FnMut(&World) -> Result<(), String>,
     world: &World,
 ) -> Result<(), String> {
-    let deadline = Instant::now() + PATIENCE;
+    let deadline = Instant::now() + RECOVERY_TIMEOUT;
     loop {
         let verdict = met(world);
         if verdict.is_ok() || Instant::now() >= deadline {
@@ -322,34 +322,36 @@ async fn wait(
 }
 
 /// Checks the invariants that need the final history.
-async fn judge(world: &Arc<World>) {
+async fn check(world: &Arc<World>) {
     let runs = world.runs();
     for run in &runs {
-        see(world, run);
+        check_site(world, run);
         world.check_log(run.id, &run.store, false).await;
     }
     // The member with the highest revision has the cluster's history.
     let furthest = runs.iter().max_by_key(|run| run.node.state().revision);
     let Some(state) = furthest.map(|run| run.node.state()) else {
-        world.violate(LIVENESS, "nobody runs".to_owned());
+        world.record_violation(LIVENESS, "nobody runs".to_owned());
         return;
     };
     let records: Vec<Arc<Record>> = state.history.records().cloned().collect();
     let (lost, stale) = {
         let history = world.history.lock();
-        (nothing_lost::judge(&history, &records), linearizable::judge(&history, &records))
+        (nothing_lost::check(&history, &records), linearizable::check(&history, &records))
     };
-    world.judge(NOTHING_LOST, lost);
-    world.judge(LINEARIZABLE, stale);
-    let verdict = world.observed.lock().watches.judge(&records);
-    world.judge(WATCH, verdict);
+    world.check(NOTHING_LOST, lost);
+    world.check(LINEARIZABLE, stale);
+    let verdict = world.observed.lock().watches.check(&records);
+    world.check(WATCH, verdict);
     let last = runs[0].node.state();
     // A member that has not caught up was already reported as a liveness violation.
-    let is_whole = all_agree(world, world.plan.voters).is_ok();
+    let is_healthy = all_agree(world, world.plan.voters).is_ok();
     for run in &runs {
-        if is_whole && run.node.state() != last {
-            world
-                .violate(LOG_MATCHING, format!("{} has another state than {}", run.id, runs[0].id));
+        if is_healthy && run.node.state() != last {
+            world.record_violation(
+                LOG_MATCHING,
+                format!("{} has another state than {}", run.id, runs[0].id),
+            );
         }
     }
     for run in runs {

@@ -11,7 +11,7 @@ const KEPT: usize = 40;
 
 pub(crate) struct Trace {
     begin: Instant,
-    tells: bool,
+    verbose: bool,
     inner: Mutex<Inner>,
 }
 
@@ -22,15 +22,15 @@ struct Inner {
 }
 
 impl Trace {
-    pub(crate) fn new(tells: bool) -> Self {
+    pub(crate) fn new(verbose: bool) -> Self {
         let inner = Inner { digest: 0xcbf2_9ce4_8422_2325, events: 0, last: VecDeque::new() };
-        Self { begin: Instant::now(), tells, inner: Mutex::new(inner) }
+        Self { begin: Instant::now(), verbose, inner: Mutex::new(inner) }
     }
 
     /// Records an event as text and in the digest.
-    pub(crate) fn event(&self, words: Arguments<'_>) {
-        let line = format!("{:>9.3} {words}", self.begin.elapsed().as_secs_f64());
-        if self.tells {
+    pub(crate) fn event(&self, text: Arguments<'_>) {
+        let line = format!("{:>9.3} {text}", self.begin.elapsed().as_secs_f64());
+        if self.verbose {
             eprintln!("{line}");
         }
         let mut inner = self.inner.lock();
@@ -42,11 +42,11 @@ impl Trace {
     }
 
     /// Records a message in the digest only, because messages are too many to print.
-    pub(crate) fn octets(&self, octets: &[u8]) {
+    pub(crate) fn record_message(&self, bytes: &[u8]) {
         let at = self.begin.elapsed().as_nanos() as u64;
         let mut inner = self.inner.lock();
         inner.add(&at.to_le_bytes());
-        inner.add(octets);
+        inner.add(bytes);
     }
 
     /// The digest, and how many events it covers.
@@ -62,10 +62,10 @@ impl Trace {
 
 impl Inner {
     /// FNV-1a.
-    fn add(&mut self, octets: &[u8]) {
+    fn add(&mut self, bytes: &[u8]) {
         self.events += 1;
-        for octet in octets {
-            self.digest = (self.digest ^ u64::from(*octet)).wrapping_mul(0x0100_0000_01b3);
+        for byte in bytes {
+            self.digest = (self.digest ^ u64::from(*byte)).wrapping_mul(0x0100_0000_01b3);
         }
     }
 }

@@ -23,7 +23,7 @@ pub(crate) async fn watcher(world: Arc<World>, number: u64) {
         let run = runs[rng.random_range(0..runs.len())].clone();
         let mut states = run.node.follow();
         // Switch members now and then, as real clients do.
-        let patience = Duration::from_millis(rng.random_range(500..5000));
+        let timeout = Duration::from_millis(rng.random_range(500..5000));
         let watched = async {
             loop {
                 let state = Arc::clone(&states.borrow_and_update());
@@ -33,7 +33,7 @@ pub(crate) async fn watcher(world: Arc<World>, number: u64) {
                     };
                     for record in records {
                         next = Revision(record.revision.0 + 1);
-                        world.observed.lock().watches.sees(number, &record);
+                        world.observed.lock().watches.observe(number, &record);
                     }
                     next = next.max(Revision(state.revision.0 + 1));
                 }
@@ -42,7 +42,7 @@ pub(crate) async fn watcher(world: Arc<World>, number: u64) {
                 }
             }
         };
-        let _ = tokio::time::timeout(patience, run.life.during(watched)).await;
+        let _ = tokio::time::timeout(timeout, run.life.during(watched)).await;
         tokio::time::sleep(Duration::from_millis(5)).await;
     }
 }

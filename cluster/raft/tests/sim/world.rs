@@ -20,8 +20,8 @@ use crate::bugs::{self, Bug};
 use crate::history::History;
 use crate::invariants::Observed;
 use crate::life::Life;
-use crate::macs::{Front, MacHost};
-use crate::net::{End, Net};
+use crate::macs::{GossipHandler, MacHost};
+use crate::net::{Endpoint, Net};
 use crate::plan::{Plan, Stream, rng};
 use crate::trace::Trace;
 
@@ -58,7 +58,7 @@ pub(crate) struct Machine {
     /// Time of the next automatic restart; `None` if the scenario restarts the process itself.
     pub(crate) due: Option<Instant>,
     /// Bits on the disk were flipped.
-    pub(crate) is_harmed: bool,
+    pub(crate) is_corrupted: bool,
     /// The member is marked for replacement.
     pub(crate) is_lost: bool,
 }
@@ -86,14 +86,14 @@ pub(crate) fn author(name: &str, origin: impl Into<String>) -> Author {
 }
 
 impl World {
-    pub(crate) fn new(seed: u64, bug: Option<Bug>, tells: bool) -> Arc<Self> {
+    pub(crate) fn new(seed: u64, bug: Option<Bug>, verbose: bool) -> Arc<Self> {
         let plan = Plan::new(seed);
         Arc::new(Self {
             seed,
             plan,
             bug,
             begin: Instant::now(),
-            trace: Trace::new(tells),
+            trace: Trace::new(verbose),
             net: Net::new(seed, &plan),
             machines: Mutex::default(),
             history: Mutex::default(),
@@ -106,7 +106,7 @@ impl World {
     }
 
     /// Records the violation of an invariant.
-    pub(crate) fn violate(&self, invariant: &'static str, why: String) {
+    pub(crate) fn record_violation(&self, invariant: &'static str, why: String) {
         self.trace.event(format_args!("VIOLATION of {invariant}: {why}"));
         let mut violations = self.violations.lock();
         if violations.len() < 20 {
@@ -114,26 +114,26 @@ impl World {
         }
     }
 
-    pub(crate) fn judge(&self, invariant: &'static str, verdict: Result<(), String>) {
+    pub(crate) fn check(&self, invariant: &'static str, verdict: Result<(), String>) {
         if let Err(why) = verdict {
-            self.violate(invariant, why);
+            self.record_violation(invariant, why);
         }
     }
 
     /// Checks a request that a member sends.
-    pub(crate) fn sends(&self, from: u64, request: &PeerRequest) {
-        let told = self.history.lock().newest();
-        let verdicts = self.observed.lock().sends(from, request, told);
+    pub(crate) fn check_request(&self, from: u64, request: &PeerRequest) {
+        let response = self.history.lock().newest();
+        let verdicts = self.observed.lock().check_request(from, request, response);
         for (name, why) in verdicts {
-            self.violate(name, why);
+            self.record_violation(name, why);
         }
     }
 
     /// Checks a response that a member sends.
-    pub(crate) fn answers(&self, member: u64, asked: &PeerRequest, answer: &PeerResponse) {
-        let verdicts = self.observed.lock().answers(member, asked, answer);
+    pub(crate) fn check_response(&self, member: u64, request: &PeerRequest, answer: &PeerResponse) {
+        let verdicts = self.observed.lock().check_response(member, request, answer);
         for (name, why) in verdicts {
-            self.violate(name, why);
+            self.record_violation(name, why);
         }
     }
 
@@ -160,7 +160,7 @@ impl World {
             is_low: Arc::default(),
             run: None,
             due: None,
-            is_harmed: false,
+            is_corrupted: false,
             is_lost: false,
         };
         self.machines.lock().insert(id, machine);
@@ -189,22 +189,24 @@ impl World {
         id: u64,
         found: Option<Member>,
     ) -> Result<(), StoreError> {
-        let Some((disk, skew, is_low, harmed)) = self.machines.lock().get_mut(&id).map(|machine| {
-            machine.due = None;
-            (
-                machine.disk.clone(),
-                Arc::clone(&machine.skew),
-                Arc::clone(&machine.is_low),
-                machine.is_harmed,
-            )
-        }) else {
+        let Some((disk, skew, is_low, corrupted)) =
+            self.machines.lock().get_mut(&id).map(|machine| {
+                machine.due = None;
+                (
+                    machine.disk.clone(),
+                    Arc::clone(&machine.skew),
+                    Arc::clone(&machine.is_low),
+                    machine.is_corrupted,
+                )
+            })
+        else {
             return Ok(());
         };
         let path = Path::new("simulated");
         let backend = disk.attach();
         let opened = catch_unwind(AssertUnwindSafe(|| match self.bug {
             Some(Bug::AcknowledgesBeforeSync) => {
-                Store::open_on(bugs::Lying::new(backend), path, Execution::Inline)
+                Store::open_on(bugs::SkippedSyncs::new(backend), path, Execution::Inline)
             }
             _ => Store::open_on(backend, path, Execution::Inline),
         }));
@@ -218,8 +220,8 @@ impl World {
             // Detach the backend of the process that failed to start.
             disk.kill();
             let is_damaged = matches!(why, StoreError::Damaged { .. });
-            if is_damaged && !harmed && self.bug != Some(Bug::AcknowledgesBeforeSync) {
-                self.violate(crate::invariants::NOTHING_LOST, format!("{id}: {why}"));
+            if is_damaged && !corrupted && self.bug != Some(Bug::AcknowledgesBeforeSync) {
+                self.record_violation(crate::invariants::NOTHING_LOST, format!("{id}: {why}"));
             }
         })?;
         if self.bug == Some(Bug::ForgetsItsVote) {
@@ -228,7 +230,7 @@ impl World {
         self.check_log(id, &store, true).await;
         let life = Life::new();
         let (begin, seed) = (self.begin, self.seed.rotate_left(7) ^ id);
-        let end = End { world: Arc::downgrade(self), own: id, life: life.clone() };
+        let end = Endpoint { world: Arc::downgrade(self), own: id, life: life.clone() };
         let options = NodeOptions {
             store: store.clone(),
             identity: Identity { cluster: CLUSTER, node: NodeId(id) },
@@ -254,7 +256,8 @@ impl World {
             }
         };
         let macs = Arc::new(Mutex::new(MacHost::new(NodeId(id))));
-        let front = Front { node: node.handler(), macs: Arc::clone(&macs), begin: self.begin };
+        let front =
+            GossipHandler { node: node.handler(), macs: Arc::clone(&macs), begin: self.begin };
         self.net.listen(id, Arc::new(front), life.clone());
         let run = Run { id, node, store, life, macs };
         crate::macs::begin(self, &run);
@@ -278,7 +281,7 @@ impl World {
             Ending::Crashed => machine.disk.crash(&mut *self.disks.lock()),
         }
         self.trace.event(format_args!("{id} is {how:?}, again after {pause:?}"));
-        self.observed.lock().ends(id);
+        self.observed.lock().record_exit(id);
         // The node is already cut off from the network and the disk, so its shutdown has no visible
         // effect.
         tokio::spawn(async move {

@@ -14,11 +14,11 @@ const CLIENTS: u64 = 16;
 /// A sole voter, which commits without acknowledgements, and one learner. The voter's disk hangs
 /// after it has accepted one command from each client. Each task returns whether its command was
 /// acknowledged.
-async fn stalled() -> (Lab, u64, JoinSet<bool>) {
+async fn start_stalled_voter() -> (Lab, u64, JoinSet<bool>) {
     let timing = Timing { patience: Duration::from_secs(60), ..Timing::default() };
     let mut lab = Lab::on(Execution::Thread, timing).await;
     let learner = lab.join(MemberRole::Host).await;
-    let before = lab.until_same().await;
+    let before = lab.wait_until_converged().await;
     lab.disks[&1].hold_syncs(true);
     let mut clients = JoinSet::new();
     for client in 0..CLIENTS {
@@ -26,7 +26,7 @@ async fn stalled() -> (Lab, u64, JoinSet<bool>) {
         clients.spawn(async move { node.propose(action, author(), None).await.is_ok() });
     }
     let has_all = |lab: &Lab| (lab.nodes[&1].status().last_index >= before + CLIENTS).then_some(());
-    lab.until("the leader has taken all commands", has_all).await;
+    lab.wait_until("the leader has taken all commands", has_all).await;
     // Leave time for a premature apply or replication to show.
     tokio::time::sleep(timing.heartbeat * 4).await;
     (lab, learner, clients)
@@ -37,8 +37,8 @@ fn bridges(lab: &Lab, id: u64) -> u64 {
 }
 
 #[tokio::test]
-async fn commands_share_a_flush_and_are_neither_applied_nor_sent_before_it() {
-    let (lab, learner, clients) = stalled().await;
+async fn commands_share_a_flush_before_being_applied_or_replicated() {
+    let (lab, learner, clients) = start_stalled_voter().await;
     let last_index = |id| lab.nodes[&id].status().last_index;
     let (applied, unsent) = (bridges(&lab, 1), last_index(1) - last_index(learner));
     let syncs = lab.disks[&1].counts().syncs;
@@ -48,13 +48,14 @@ async fn commands_share_a_flush_and_are_neither_applied_nor_sent_before_it() {
     assert_eq!((applied, unsent), (0, CLIENTS));
     assert!(!clients.join_all().await.contains(&false));
     assert!(lab.disks[&1].counts().syncs - syncs < CLIENTS);
-    lab.until("the learner has them", |lab| (bridges(lab, learner) == CLIENTS).then_some(())).await;
+    lab.wait_until("the learner has them", |lab| (bridges(lab, learner) == CLIENTS).then_some(()))
+        .await;
     lab.stop().await;
 }
 
 #[tokio::test]
-async fn commands_whose_flush_fails_are_not_acknowledged_and_take_effect_nowhere() {
-    let (lab, learner, clients) = stalled().await;
+async fn failed_flush_leaves_commands_unacknowledged_and_unapplied() {
+    let (lab, learner, clients) = start_stalled_voter().await;
 
     lab.disks[&1].fail_syncs(true);
     lab.disks[&1].hold_syncs(false);
@@ -65,12 +66,12 @@ async fn commands_whose_flush_fails_are_not_acknowledged_and_take_effect_nowhere
 }
 
 #[tokio::test]
-async fn a_leader_whose_disk_hangs_is_replaced_although_its_reads_reach_the_others() {
+async fn leader_with_hung_disk_is_replaced_despite_ongoing_reads() {
     let timing = Timing { patience: Duration::from_secs(60), ..Timing::default() };
     let mut lab = Lab::on(Execution::Thread, timing).await;
     let ids = [1, lab.join(MemberRole::Gateway).await, lab.join(MemberRole::Gateway).await];
-    lab.until_voters(ids).await;
-    lab.until_same().await;
+    lab.wait_for_voters(ids).await;
+    lab.wait_until_converged().await;
     let old = lab.leader().await;
     let node = &lab.nodes[&old];
     lab.disks[&old].hold_syncs(true);

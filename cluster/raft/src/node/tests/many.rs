@@ -22,25 +22,25 @@ async fn add_hosts(lab: &mut Lab, count: u64) {
         hosts.extend(join_all(batch.iter().copied().map(admit)).await);
     }
     for host in hosts {
-        lab.begin(host, None).await;
+        lab.start_node(host, None).await;
     }
 }
 
 async fn write_everywhere(lab: &Lab, bridge: &str) {
     lab.write(new_bridge(bridge)).await.unwrap();
     let everywhere = |lab: &Lab| lab.nodes.values().all(|node| has_bridge(node, bridge));
-    lab.until("all have the change", |lab| everywhere(lab).then_some(())).await;
+    lab.wait_until("all have the change", |lab| everywhere(lab).then_some(())).await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn many_learners_follow_with_few_heartbeats_and_outlast_the_leader() {
+async fn many_learners_get_fewer_heartbeats_and_survive_leader_loss() {
     let members = std::env::var("SLUICE_SIM_MEMBERS").map_or(0, |text| text.parse().unwrap());
     let hosts = u64::max(members, 20) - 3;
     let mut lab =
         Lab::with(Timing { snapshot_after: 20.max(hosts / 10), ..Timing::default() }).await;
     add_hosts(&mut lab, hosts).await;
     let voters = [1, lab.join(MemberRole::Gateway).await, lab.join(MemberRole::Witness).await];
-    lab.until_voters(voters).await;
+    lab.wait_for_voters(voters).await;
     write_everywhere(&lab, "red").await;
 
     let before = lab.net.count(1, "append");

@@ -11,7 +11,7 @@ use std::time::Duration;
 
 use bridge_model::replicated::{Action, Answer, MemberRole, NodeId, RequestId};
 use proto::cluster::peer_request::Message;
-use proto::cluster::peer_response::Message as Said;
+use proto::cluster::peer_response::Message as Response;
 use proto::cluster::{AppendRequest, PeerRequest, Vote, peer_error};
 use proto::v1::ErrorReason;
 use tokio::time::Instant;
@@ -24,7 +24,7 @@ fn request(id: &str) -> RequestId {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_alone_leads_at_once_and_remembers_after_a_restart() {
+async fn single_member_leads_and_keeps_state_across_restart() {
     let mut lab = Lab::new().await;
     assert_eq!(lab.leader().await, 1);
     let proposed = lab.write(new_bridge("red")).await.unwrap();
@@ -32,7 +32,7 @@ async fn a_host_alone_leads_at_once_and_remembers_after_a_restart() {
     assert!(has_bridge(&lab.nodes[&1], "red"));
 
     lab.kill(1).await;
-    lab.begin(1, None).await;
+    lab.start_node(1, None).await;
 
     let state = lab.nodes[&1].read().await.unwrap();
     assert_eq!(state.revision.0, proposed.index);
@@ -41,26 +41,26 @@ async fn a_host_alone_leads_at_once_and_remembers_after_a_restart() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_second_member_does_not_vote_and_a_third_makes_three_voters() {
+async fn voter_count_grows_from_one_to_three_skipping_two() {
     let mut lab = Lab::new().await;
     let second = lab.join(MemberRole::Gateway).await;
-    lab.until_same().await;
+    lab.wait_until_converged().await;
     for _ in 0..100 {
         let voters = lab.nodes[&1].status().voters;
         assert_eq!(voters.len(), 1, "two voters are worse than one");
         tokio::time::sleep(Duration::from_millis(20)).await;
     }
     let third = lab.join(MemberRole::Witness).await;
-    lab.until("there are three voters", |lab| {
+    lab.wait_until("there are three voters", |lab| {
         let count = lab.nodes[&1].status().voters.len();
         assert_ne!(count, 2, "two voters are worse than one");
         (count == 3).then_some(())
     })
     .await;
-    lab.until_voters([1, second, third]).await;
+    lab.wait_for_voters([1, second, third]).await;
     let host = lab.join(MemberRole::Host).await;
-    lab.until("the host follows", |lab| has_member(lab, host)).await;
-    lab.until_voters([1, second, third]).await;
+    lab.wait_until("the host follows", |lab| has_member(lab, host)).await;
+    lab.wait_for_voters([1, second, third]).await;
     lab.stop().await;
 }
 
@@ -69,7 +69,7 @@ fn has_member(lab: &Lab, id: u64) -> Option<()> {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_that_is_asked_of_a_follower_is_there_when_it_is_answered() {
+async fn follower_applies_forwarded_change_before_responding() {
     let (lab, ids) = Lab::of_three().await;
     let leader = lab.leader().await;
     for id in ids.into_iter().filter(|id| *id != leader) {
@@ -84,17 +84,17 @@ async fn a_change_that_is_asked_of_a_follower_is_there_when_it_is_answered() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn when_the_leader_dies_another_one_leads_soon_and_nothing_is_lost() {
+async fn dead_leader_is_replaced_quickly_without_data_loss() {
     let (mut lab, ids) = Lab::of_three().await;
     let old = lab.leader().await;
     lab.write(new_bridge("before")).await.unwrap();
     let died = Instant::now();
     lab.kill(old).await;
-    let new = lab.leader_other_than(old).await;
+    let new = lab.wait_for_new_leader(old).await;
     assert!(died.elapsed() < Duration::from_secs(2), "{:?}", died.elapsed());
     lab.nodes[&new].propose(new_bridge("after"), author(), None).await.unwrap();
-    lab.begin(old, None).await;
-    lab.until_same().await;
+    lab.start_node(old, None).await;
+    lab.wait_until_converged().await;
     for id in ids {
         assert!(has_bridge(&lab.nodes[&id], "before") && has_bridge(&lab.nodes[&id], "after"));
     }
@@ -106,7 +106,7 @@ async fn when_the_leader_dies_another_one_leads_soon_and_nothing_is_lost() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_was_cut_off_comes_back_without_an_election() {
+async fn partitioned_member_rejoins_without_an_election() {
     let (lab, ids) = Lab::of_three().await;
     let leader = lab.leader().await;
     let away = ids.into_iter().find(|id| *id != leader).unwrap();
@@ -118,7 +118,7 @@ async fn a_member_that_was_cut_off_comes_back_without_an_election() {
     assert_eq!(lab.nodes[&away].status().leader, None);
     assert!(lab.nodes[&away].status().leaderless.unwrap() > Duration::from_secs(10));
     lab.net.heal();
-    lab.until("it follows again", |lab| lab.nodes[&away].status().leader).await;
+    lab.wait_until("it follows again", |lab| lab.nodes[&away].status().leader).await;
     tokio::time::sleep(Duration::from_secs(5)).await;
     for id in ids {
         let status = lab.nodes[&id].status();
@@ -128,7 +128,7 @@ async fn a_member_that_was_cut_off_comes_back_without_an_election() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_follower_that_does_not_hear_the_leader_but_is_heard_does_not_disturb() {
+async fn follower_missing_heartbeats_does_not_depose_leader() {
     let (lab, ids) = Lab::of_three().await;
     let leader = lab.leader().await;
     let deaf = ids.into_iter().find(|id| *id != leader).unwrap();
@@ -143,36 +143,36 @@ async fn a_follower_that_does_not_hear_the_leader_but_is_heard_does_not_disturb(
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_heard_but_hears_nobody_makes_way() {
+async fn leader_that_cannot_receive_is_replaced() {
     let (lab, ids) = Lab::of_three().await;
     let old = lab.leader().await;
     for id in ids.into_iter().filter(|id| *id != old) {
         lab.net.cut(id, old);
     }
-    let new = lab.leader_other_than(old).await;
+    let new = lab.wait_for_new_leader(old).await;
     lab.nodes[&new].propose(new_bridge("red"), author(), None).await.unwrap();
     lab.net.heal();
-    lab.until_same().await;
+    lab.wait_until_converged().await;
     assert!(has_bridge(&lab.nodes[&old], "red"));
     lab.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_without_a_majority_takes_no_changes_and_answers_no_reads() {
+async fn leader_without_quorum_rejects_writes_and_reads() {
     let (lab, ids) = Lab::of_three().await;
     let old = lab.leader().await;
     lab.net.isolate(old, ids.into_iter().filter(|id| *id != old));
-    let new = lab.leader_other_than(old).await;
+    let new = lab.wait_for_new_leader(old).await;
     lab.nodes[&new].propose(new_bridge("red"), author(), None).await.unwrap();
 
-    lab.until("it doubts", |lab| lab.nodes[&old].status().leaderless).await;
+    lab.wait_until("it doubts", |lab| lab.nodes[&old].status().leaderless).await;
     let refused = lab.nodes[&old].propose(new_bridge("blue"), author(), None).await.unwrap_err();
     assert_eq!(refused.reason, ErrorReason::NoLeader);
     let refused = lab.nodes[&old].read().await.unwrap_err();
     assert_eq!(refused.reason, ErrorReason::NoLeader);
 
     lab.net.heal();
-    lab.until_same().await;
+    lab.wait_until_converged().await;
     let state = lab.nodes[&old].read().await.unwrap();
     assert!(has_bridge(&lab.nodes[&old], "red") && !has_bridge(&lab.nodes[&old], "blue"));
     assert_eq!(state.revision, lab.nodes[&new].state().revision);
@@ -180,48 +180,49 @@ async fn a_leader_without_a_majority_takes_no_changes_and_answers_no_reads() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_without_request_id_whose_answer_is_lost_is_never_sent_twice() {
+async fn change_without_request_id_is_not_retried() {
     let (lab, ids) = Lab::of_three().await;
     let leader = lab.leader().await;
-    let asked = ids.into_iter().find(|id| *id != leader).unwrap();
-    lab.net.cut(leader, asked);
-    let outcome = lab.nodes[&asked].propose(new_bridge("red"), author(), None).await;
+    let follower = ids.into_iter().find(|id| *id != leader).unwrap();
+    lab.net.cut(leader, follower);
+    let outcome = lab.nodes[&follower].propose(new_bridge("red"), author(), None).await;
     assert_eq!(outcome.unwrap_err().reason, ErrorReason::OutcomeUnknown);
     lab.net.heal();
     // A second delivery would have been refused, and the refusal reported.
-    lab.until("it arrived once", |lab| has_bridge(&lab.nodes[&asked], "red").then_some(())).await;
+    lab.wait_until("it arrived once", |lab| has_bridge(&lab.nodes[&follower], "red").then_some(()))
+        .await;
     lab.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_with_request_id_survives_the_leader_and_is_made_once() {
+async fn change_with_request_id_applies_once_across_leader_loss() {
     let (mut lab, ids) = Lab::of_three().await;
     let leader = lab.leader().await;
-    let asked = ids.into_iter().find(|id| *id != leader).unwrap();
+    let follower = ids.into_iter().find(|id| *id != leader).unwrap();
     // The leader applies the change, but its response is lost, and then it dies.
-    lab.net.cut(leader, asked);
-    let node = lab.nodes[&asked].clone();
-    let asking = tokio::spawn(async move {
+    lab.net.cut(leader, follower);
+    let node = lab.nodes[&follower].clone();
+    let proposal = tokio::spawn(async move {
         node.propose(new_bridge("red"), author(), Some(request("abc"))).await
     });
-    let other = ids.into_iter().find(|id| *id != leader && *id != asked).unwrap();
-    lab.until("it is made", |lab| has_bridge(&lab.nodes[&other], "red").then_some(())).await;
+    let other = ids.into_iter().find(|id| *id != leader && *id != follower).unwrap();
+    lab.wait_until("it is made", |lab| has_bridge(&lab.nodes[&other], "red").then_some(())).await;
     let revision = lab.nodes[&other].state().revision;
     lab.kill(leader).await;
     lab.net.heal();
-    let proposed = asking.await.unwrap().unwrap();
+    let proposed = proposal.await.unwrap().unwrap();
     assert_ne!(proposed.leader, NodeId(leader));
-    assert_eq!(lab.nodes[&asked].state().revision, revision, "it was made once");
+    assert_eq!(lab.nodes[&follower].state().revision, revision, "it was made once");
     lab.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_leadership_is_handed_over_on_request_without_losing_a_change() {
+async fn leadership_transfer_loses_no_change() {
     let (lab, ids) = Lab::of_three().await;
     let old = lab.leader().await;
     let to = ids.into_iter().find(|id| *id != old).unwrap();
-    let asked = ids.into_iter().find(|id| *id != old && *id != to).unwrap();
-    let node = lab.nodes[&asked].clone();
+    let follower = ids.into_iter().find(|id| *id != old && *id != to).unwrap();
+    let node = lab.nodes[&follower].clone();
     let writing = tokio::spawn(async move {
         for number in 0..60 {
             let name = format!("b{number}");
@@ -231,23 +232,23 @@ async fn the_leadership_is_handed_over_on_request_without_losing_a_change() {
     });
     tokio::time::sleep(Duration::from_millis(20)).await;
     let begin = Instant::now();
-    let leader = lab.nodes[&asked].transfer(Some(NodeId(to))).await.unwrap();
+    let leader = lab.nodes[&follower].transfer(Some(NodeId(to))).await.unwrap();
     assert!(begin.elapsed() < Duration::from_secs(2), "{:?}", begin.elapsed());
     assert_eq!(leader, NodeId(to));
     writing.await.unwrap();
-    lab.until_same().await;
+    lab.wait_until_converged().await;
     for id in ids {
         for number in 0..60 {
             assert!(has_bridge(&lab.nodes[&id], &format!("b{number}")), "{number} at {id}");
         }
     }
-    let refused = lab.nodes[&asked].transfer(Some(NodeId(999))).await.unwrap_err();
+    let refused = lab.nodes[&follower].transfer(Some(NodeId(999))).await.unwrap_err();
     assert_eq!(refused.reason, ErrorReason::NotAVoter);
     lab.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_successor_that_another_one_overtakes_leads_in_the_end() {
+async fn transfer_is_retried_when_another_voter_wins() {
     let (lab, ids) = Lab::of_three().await;
     let old = lab.leader().await;
     let to = ids.into_iter().find(|id| *id != old).unwrap();
@@ -255,24 +256,28 @@ async fn a_successor_that_another_one_overtakes_leads_in_the_end() {
     let node = lab.nodes[&old].clone();
     let transfer = tokio::spawn(async move { node.transfer(Some(NodeId(to))).await });
     let third = ids.into_iter().find(|id| *id != old && *id != to).unwrap();
-    lab.until("another one leads", |lab| leads(&lab.nodes[&third].status(), third).then_some(()))
-        .await;
+    lab.wait_until("another one leads", |lab| {
+        leads(&lab.nodes[&third].status(), third).then_some(())
+    })
+    .await;
     *lab.net.unelectable.lock() = None;
     assert_eq!(transfer.await.unwrap(), Ok(NodeId(to)));
     lab.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_is_far_behind_gets_a_snapshot() {
+async fn lagging_member_receives_a_snapshot() {
     let timing = Timing { snapshot_after: 20, ..Timing::default() };
     let mut lab = Lab::with(timing).await;
     for number in 0..100 {
         lab.write(new_bridge(&format!("b{number}"))).await.unwrap();
     }
-    lab.until("the log was cut", |lab| (lab.nodes[&1].status().first_index > 20).then_some(()))
-        .await;
+    lab.wait_until("the log was cut", |lab| {
+        (lab.nodes[&1].status().first_index > 20).then_some(())
+    })
+    .await;
     let second = lab.join(MemberRole::Gateway).await;
-    lab.until_same().await;
+    lab.wait_until_converged().await;
     assert!(lab.net.count(1, "snapshot") > 0);
     for number in 0..100 {
         assert!(has_bridge(&lab.nodes[&second], &format!("b{number}")));
@@ -282,12 +287,12 @@ async fn a_member_that_is_far_behind_gets_a_snapshot() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_leader_that_is_expelled_hands_over_first_and_is_heard_no_more() {
+async fn removed_leader_transfers_leadership_and_causes_no_election() {
     let (mut lab, ids) = Lab::of_three().await;
     let old = lab.leader().await;
     lab.write(Action::Expel(NodeId(old))).await.unwrap();
-    let new = lab.leader_other_than(old).await;
-    lab.until("it is out", |lab| {
+    let new = lab.wait_for_new_leader(old).await;
+    lab.wait_until("it is out", |lab| {
         let voters = lab.nodes[&new].status().voters;
         (voters.len() == 1 && !voters.contains(&NodeId(old))).then_some(())
     })
@@ -298,28 +303,29 @@ async fn a_leader_that_is_expelled_hands_over_first_and_is_heard_no_more() {
     lab.kill(old).await;
     let fourth = lab.join(MemberRole::Gateway).await;
     let left = ids.into_iter().filter(|id| *id != old).chain([fourth]);
-    lab.until_voters(left).await;
+    lab.wait_for_voters(left).await;
     lab.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_on_trial_is_undone_when_nobody_confirms_it_even_by_another_leader() {
+async fn new_leader_rolls_back_unconfirmed_change() {
     let (mut lab, _) = Lab::of_three().await;
     let Action::Change(mut change) = new_bridge("red") else { panic!() };
     change.trial = Some(Duration::from_secs(30));
     lab.write(Action::Change(change)).await.unwrap();
     let old = lab.leader().await;
     lab.kill(old).await;
-    let new = lab.leader_other_than(old).await;
+    let new = lab.wait_for_new_leader(old).await;
     tokio::time::sleep(Duration::from_secs(20)).await;
     assert!(has_bridge(&lab.nodes[&new], "red"), "its time is not over");
-    lab.until("it is undone", |lab| (!has_bridge(&lab.nodes[&new], "red")).then_some(())).await;
+    lab.wait_until("it is undone", |lab| (!has_bridge(&lab.nodes[&new], "red")).then_some(()))
+        .await;
     assert_eq!(lab.nodes[&new].state().trial, None);
     lab.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_on_trial_is_undone_after_a_leader_had_a_wrong_clock() {
+async fn unconfirmed_change_expires_after_leader_clock_was_ahead() {
     let lab = Lab::new().await;
     lab.ahead.store(365 * 24 * 60 * 60 * 1000, Ordering::Relaxed);
     lab.write(new_bridge("blue")).await.unwrap();
@@ -329,12 +335,12 @@ async fn a_change_on_trial_is_undone_after_a_leader_had_a_wrong_clock() {
     lab.write(Action::Change(change)).await.unwrap();
     tokio::time::sleep(Duration::from_secs(25)).await;
     assert!(has_bridge(&lab.nodes[&1], "red"), "its time is not over");
-    lab.until("it is undone", |lab| (!has_bridge(&lab.nodes[&1], "red")).then_some(())).await;
+    lab.wait_until("it is undone", |lab| (!has_bridge(&lab.nodes[&1], "red")).then_some(())).await;
     lab.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_step_of_the_wall_clock_neither_shortens_nor_extends_a_trial() {
+async fn wall_clock_step_does_not_move_confirmation_deadline() {
     const YEAR_MS: u64 = 365 * 24 * 60 * 60 * 1000;
     for (before, after) in [(0, YEAR_MS), (YEAR_MS, 0)] {
         let lab = Lab::new().await;
@@ -356,17 +362,17 @@ async fn a_step_of_the_wall_clock_neither_shortens_nor_extends_a_trial() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_is_not_followed_and_makes_no_members() {
+async fn host_cannot_lead_or_remove_members() {
     let mut lab = Lab::new().await;
     let host = lab.join(MemberRole::Host).await;
-    lab.until("the host follows", |lab| has_member(lab, host)).await;
-    lab.until_same().await;
+    lab.wait_until("the host follows", |lab| has_member(lab, host)).await;
+    lab.wait_until_converged().await;
     let before = lab.nodes[&1].status();
 
     let vote = Some(Vote { term: before.term + 5, node: host, committed: true });
     let leads = AppendRequest { vote, ..AppendRequest::default() };
-    let error = match lab.ask(1, host, Message::Append(leads)).await {
-        Some(Said::Error(error)) => error,
+    let error = match lab.send_request(1, host, Message::Append(leads)).await {
+        Some(Response::Error(error)) => error,
         other => panic!("{other:?}"),
     };
     assert_eq!(error.reason(), peer_error::Reason::WrongSender);
@@ -380,15 +386,15 @@ async fn a_host_is_not_followed_and_makes_no_members() {
 
 impl Lab {
     /// Sends a request to member `to` on behalf of member `from`.
-    async fn ask(&self, to: u64, from: u64, message: Message) -> Option<Said> {
+    async fn send_request(&self, to: u64, from: u64, message: Message) -> Option<Response> {
         let cluster_id = CLUSTER.0.to_vec().into();
         let request = PeerRequest { cluster_id, from, to, message: Some(message) };
         self.nodes[&to].handler().handle(request).await.message
     }
 
     /// Waits until a member other than `old` leads.
-    async fn leader_other_than(&self, old: u64) -> u64 {
-        self.until("another one leads", |lab| {
+    async fn wait_for_new_leader(&self, old: u64) -> u64 {
+        self.wait_until("another one leads", |lab| {
             let others = lab.nodes.iter().filter(|(id, _)| **id != old);
             let mut leading = others.filter(|(id, node)| leads(&node.status(), **id));
             leading.next().map(|(id, _)| *id)

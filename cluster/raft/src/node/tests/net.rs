@@ -37,7 +37,7 @@ pub(super) struct Net {
 
 /// One member's endpoint on the network.
 #[derive(Debug)]
-struct End {
+struct Endpoint {
     net: Arc<Net>,
     own: NodeId,
 }
@@ -83,7 +83,7 @@ fn kind(request: &PeerRequest) -> &'static str {
 }
 
 #[tonic::async_trait]
-impl Transport for End {
+impl Transport for Endpoint {
     async fn call(
         &self,
         to: &Callee,
@@ -178,7 +178,7 @@ impl Lab {
             ahead: Arc::default(),
             named: 0,
         };
-        lab.begin(1, Some(member(1, MemberRole::Gateway))).await;
+        lab.start_node(1, Some(member(1, MemberRole::Gateway))).await;
         lab
     }
 
@@ -187,11 +187,11 @@ impl Lab {
         let mut lab = Self::new().await;
         let second = lab.join(MemberRole::Gateway).await;
         let third = lab.join(MemberRole::Gateway).await;
-        lab.until_voters([1, second, third]).await;
+        lab.wait_for_voters([1, second, third]).await;
         (lab, [1, second, third])
     }
 
-    pub(super) async fn begin(&mut self, id: u64, found: Option<Member>) {
+    pub(super) async fn start_node(&mut self, id: u64, found: Option<Member>) {
         let disk = self.disks.entry(id).or_default();
         let store = Store::open_on(disk.attach(), Path::new("simulated"), self.execution).unwrap();
         let (begin, ahead) = (self.begin, Arc::clone(&self.ahead));
@@ -199,7 +199,7 @@ impl Lab {
             store,
             identity: Identity { cluster: CLUSTER, node: NodeId(id) },
             found,
-            transport: Arc::new(End { net: Arc::clone(&self.net), own: NodeId(id) }),
+            transport: Arc::new(Endpoint { net: Arc::clone(&self.net), own: NodeId(id) }),
             wall: Arc::new(move || {
                 let passed = u64::try_from(begin.elapsed().as_millis()).unwrap();
                 WallTime(1_000_000 + passed + ahead.load(Ordering::Relaxed))
@@ -223,7 +223,7 @@ impl Lab {
     /// Admits a member and starts it.
     pub(super) async fn join(&mut self, role: MemberRole) -> u64 {
         let id = self.admit(role, LogVersion::NEWEST).await.unwrap();
-        self.begin(id, None).await;
+        self.start_node(id, None).await;
         id
     }
 
@@ -254,15 +254,15 @@ impl Lab {
 
     /// Waits until a member reports itself as the leader.
     pub(super) async fn leader(&self) -> u64 {
-        self.until("somebody leads", |lab| {
+        self.wait_until("somebody leads", |lab| {
             lab.nodes.iter().find(|(id, node)| leads(&node.status(), **id)).map(|(id, _)| *id)
         })
         .await
     }
 
-    pub(super) async fn until_voters(&self, voters: impl IntoIterator<Item = u64>) {
+    pub(super) async fn wait_for_voters(&self, voters: impl IntoIterator<Item = u64>) {
         let voters: BTreeSet<NodeId> = voters.into_iter().map(NodeId).collect();
-        self.until("these vote", |lab| {
+        self.wait_until("these vote", |lab| {
             // A joint configuration still needs the old voters.
             let is_joint = |node: &Node| {
                 node.shared.metrics().membership_config.membership().get_joint_config().len() > 1
@@ -274,8 +274,8 @@ impl Lab {
         .await;
     }
 
-    pub(super) async fn until_same(&self) -> u64 {
-        self.until("all have applied the same", |lab| {
+    pub(super) async fn wait_until_converged(&self) -> u64 {
+        self.wait_until("all have applied the same", |lab| {
             let applied: BTreeSet<u64> =
                 lab.nodes.values().map(|node| node.status().applied_index).collect();
             (applied.len() == 1).then(|| applied.into_iter().next().unwrap())
@@ -284,7 +284,11 @@ impl Lab {
     }
 
     /// Waits up to a minute of virtual time for a condition.
-    pub(super) async fn until<T>(&self, what: &str, mut met: impl FnMut(&Self) -> Option<T>) -> T {
+    pub(super) async fn wait_until<T>(
+        &self,
+        what: &str,
+        mut met: impl FnMut(&Self) -> Option<T>,
+    ) -> T {
         let deadline = Instant::now() + Duration::from_secs(60);
         loop {
             if let Some(value) = met(self) {

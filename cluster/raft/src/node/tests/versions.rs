@@ -55,7 +55,7 @@ impl Lab {
     }
 
     async fn assert_log_version(&self, expected: LogVersion) {
-        self.until_same().await;
+        self.wait_until_converged().await;
         for node in self.nodes.values() {
             assert_eq!(node.state().log_version, expected);
         }
@@ -83,23 +83,23 @@ fn assert_upgrade_required(failure: &Failure, remedy: &str) {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_lone_host_uses_a_new_feature_at_once_and_remembers_the_version() {
+async fn single_member_raises_log_version_and_keeps_it_across_restart() {
     let mut lab = Lab::new().await;
     lab.write(new_bridge("red")).await.unwrap();
     lab.assert_log_version(LogVersion::V1).await;
     lab.write(feature()).await.unwrap();
     lab.write(put(Failover::DEFAULT, Presence::Any)).await.unwrap();
     lab.kill(1).await;
-    lab.begin(1, None).await;
+    lab.start_node(1, None).await;
     assert_eq!(lab.nodes[&1].read().await.unwrap().log_version, LogVersion::V2);
     lab.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_new_feature_waits_for_every_member_even_one_that_does_not_vote() {
+async fn new_feature_requires_upgrade_of_voters_and_learners() {
     let (mut lab, [_, second, _]) = Lab::of_three().await;
     let host = lab.join(MemberRole::Host).await;
-    lab.until_same().await;
+    lab.wait_until_converged().await;
     lab.downgrade(second);
     lab.downgrade(host);
     let both = format!("upgrade {}, {}, then", lab.name(second), lab.name(host));
@@ -117,24 +117,24 @@ async fn a_new_feature_waits_for_every_member_even_one_that_does_not_vote() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_old_leader_is_named_by_the_member_that_was_asked() {
+async fn follower_names_outdated_leader_in_error() {
     let (lab, ids) = Lab::of_three().await;
     let leader = lab.leader().await;
     lab.downgrade(leader);
-    let asked = ids.into_iter().find(|id| *id != leader).unwrap();
-    let refused = lab.nodes[&asked].propose(feature(), author(), None).await.unwrap_err();
+    let follower = ids.into_iter().find(|id| *id != leader).unwrap();
+    let refused = lab.nodes[&follower].propose(feature(), author(), None).await.unwrap_err();
     assert_upgrade_required(&refused, &format!("upgrade {}, then", lab.name(leader)));
     lab.stop().await;
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_member_that_is_down_holds_up_the_first_use_only() {
+async fn down_member_blocks_only_first_use_of_a_feature() {
     let (mut lab, [_, _, third]) = Lab::of_three().await;
     lab.write(Action::Begin(NodeId(third))).await.unwrap();
     lab.kill(third).await;
     let remedy = format!("start or remove {} (", lab.name(third));
     assert_upgrade_required(&lab.write(feature()).await.unwrap_err(), &remedy);
-    lab.begin(third, None).await;
+    lab.start_node(third, None).await;
     lab.write(feature()).await.unwrap();
     lab.kill(third).await;
     lab.write(put(slow(20), Presence::Any)).await.unwrap();
@@ -142,7 +142,7 @@ async fn a_member_that_is_down_holds_up_the_first_use_only() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_change_that_is_refused_or_changes_nothing_keeps_the_way_back_open() {
+async fn refused_or_no_op_change_keeps_log_version() {
     let lab = Lab::new().await;
     let refused = lab.write(put(slow(10), Presence::Present)).await.unwrap_err();
     assert_eq!(refused.reason, ErrorReason::ResourceNotFound);
@@ -153,7 +153,7 @@ async fn a_change_that_is_refused_or_changes_nothing_keeps_the_way_back_open() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn default_timers_beside_another_edit_keep_the_way_back_open() {
+async fn default_timers_with_another_edit_keep_log_version() {
     let lab = Lab::new().await;
     let Action::Change(mut change) = new_bridge("red") else { panic!("it is a change") };
     change.edits.push(Edit::Put(Object::Failover(Failover::DEFAULT), Presence::Any));
@@ -164,7 +164,7 @@ async fn default_timers_beside_another_edit_keep_the_way_back_open() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_host_that_is_admitted_but_not_running_yet_counts_with_its_release() {
+async fn admitted_host_counts_with_its_join_version_until_started() {
     let mut lab = Lab::new().await;
     let old = lab.admit(MemberRole::Host, LogVersion::V1).await.unwrap();
     lab.admit(MemberRole::Host, LogVersion::V2).await.unwrap();
@@ -176,7 +176,7 @@ async fn a_host_that_is_admitted_but_not_running_yet_counts_with_its_release() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn an_old_release_cannot_join_while_the_version_is_being_raised_or_later() {
+async fn old_release_cannot_join_during_or_after_version_raise() {
     let mut lab = Lab::new().await;
     // The leader waits for this member's version, while the old host tries to join.
     lab.admit(MemberRole::Host, LogVersion::V2).await.unwrap();
@@ -196,14 +196,16 @@ async fn an_old_release_cannot_join_while_the_version_is_being_raised_or_later()
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_snapshot_carries_the_version_to_a_new_member() {
+async fn snapshot_carries_log_version() {
     let mut lab = Lab::with(super::Timing { snapshot_after: 20, ..Default::default() }).await;
     lab.write(feature()).await.unwrap();
     for number in 0..60 {
         lab.write(new_bridge(&format!("b{number}"))).await.unwrap();
     }
-    lab.until("the log was cut", |lab| (lab.nodes[&1].status().first_index > 20).then_some(()))
-        .await;
+    lab.wait_until("the log was cut", |lab| {
+        (lab.nodes[&1].status().first_index > 20).then_some(())
+    })
+    .await;
     lab.join(MemberRole::Host).await;
     lab.assert_log_version(LogVersion::V2).await;
     lab.stop().await;
@@ -223,9 +225,9 @@ fn shared_lags(count: usize) -> Action {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_site_that_outgrows_the_old_heartbeats_waits_for_every_member() {
+async fn site_exceeding_old_heartbeat_format_requires_upgrade() {
     let (lab, [_, second, _]) = Lab::of_three().await;
-    lab.until_same().await;
+    lab.wait_until_converged().await;
     lab.downgrade(second);
     lab.write(shared_lags(9)).await.unwrap();
 
@@ -235,7 +237,7 @@ async fn a_site_that_outgrows_the_old_heartbeats_waits_for_every_member() {
 
     lab.upgrade(second);
     lab.write(shared_lags(10)).await.unwrap();
-    lab.until_same().await;
+    lab.wait_until_converged().await;
     assert_eq!(lab.nodes[&second].state().topology.lags.len(), 10);
     lab.stop().await;
 }

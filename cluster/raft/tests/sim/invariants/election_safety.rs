@@ -20,11 +20,11 @@ pub(crate) struct Elections {
 }
 
 impl Elections {
-    pub(crate) fn sends(
+    pub(crate) fn check_request(
         &mut self,
         from: u64,
         request: &PeerRequest,
-        told: u64,
+        acknowledged: u64,
     ) -> Result<(), String> {
         match &request.message {
             Some(peer_request::Message::Vote(asked)) => {
@@ -44,9 +44,9 @@ impl Elections {
                 // entries.
                 let previous = append.previous.map(|id| id.index);
                 let last = append.entries.last().map(|entry| entry.index).or(previous);
-                if last.is_some_and(|last| last < told) && !append.entries.is_empty() {
+                if last.is_some_and(|last| last < acknowledged) && !append.entries.is_empty() {
                     return Err(format!(
-                        "{leadership:?} begins at {last:?}, {told} is acknowledged"
+                        "{leadership:?} begins at {last:?}, {acknowledged} is acknowledged"
                     ));
                 }
                 Ok(())
@@ -55,7 +55,7 @@ impl Elections {
         }
     }
 
-    pub(crate) fn answers(
+    pub(crate) fn check_response(
         &mut self,
         member: u64,
         asked: &PeerRequest,

@@ -10,7 +10,7 @@ use std::sync::Arc;
 
 use bridge_model::replicated::{Object, Record};
 
-use crate::history::{History, Links, Op, Told, What};
+use crate::history::{History, Links, Op, Request, Response};
 
 /// The links after each revision.
 struct Model {
@@ -25,22 +25,22 @@ enum Verdict {
     Refused,
 }
 
-fn ask(links: &Links, what: &What) -> Verdict {
+fn evaluate(links: &Links, what: &Request) -> Verdict {
     // A bridge has one link to a gateway bridge.
     let is_free =
         |vid: u16, bridge: &String| links.iter().all(|(other, to)| *other == vid || to != bridge);
     let mut after = links.clone();
     match what {
-        What::Create { vid, bridge } if !links.contains_key(vid) && is_free(*vid, bridge) => {
+        Request::Create { vid, bridge } if !links.contains_key(vid) && is_free(*vid, bridge) => {
             after.insert(*vid, bridge.clone());
         }
-        What::Move { vid, bridge } if links.contains_key(vid) && is_free(*vid, bridge) => {
+        Request::Move { vid, bridge } if links.contains_key(vid) && is_free(*vid, bridge) => {
             after.insert(*vid, bridge.clone());
         }
-        What::Delete { vid } if links.contains_key(vid) => {
+        Request::Delete { vid } if links.contains_key(vid) => {
             after.remove(vid);
         }
-        What::Read => return Verdict::Unchanged,
+        Request::Read => return Verdict::Unchanged,
         _ => return Verdict::Refused,
     }
     if after == *links { Verdict::Unchanged } else { Verdict::Changes(after) }
@@ -77,17 +77,17 @@ impl Model {
     }
 
     /// The earliest revision from `first` on at which a change is refused.
-    fn refuses(&self, what: &What, first: u64) -> Option<u64> {
-        if ask(self.at(first), what) == Verdict::Refused {
+    fn first_refusal(&self, what: &Request, first: u64) -> Option<u64> {
+        if evaluate(self.at(first), what) == Verdict::Refused {
             return Some(first);
         }
         let mut later = self.after.range(first..);
-        later.find(|(_, links)| ask(links, what) == Verdict::Refused).map(|(at, _)| *at)
+        later.find(|(_, links)| evaluate(links, what) == Verdict::Refused).map(|(at, _)| *at)
     }
 }
 
 /// Checks that the history is linearizable, given the cluster's final records.
-pub(crate) fn judge(history: &History, records: &[Arc<Record>]) -> Result<(), String> {
+pub(crate) fn check(history: &History, records: &[Arc<Record>]) -> Result<(), String> {
     let ops: BTreeMap<&str, &Op> = history.ops.iter().map(|op| (op.name.as_str(), op)).collect();
     let mut model = Model { after: BTreeMap::from([(0, Links::new())]) };
     let mut made: BTreeMap<&str, u64> = BTreeMap::new();
@@ -100,7 +100,7 @@ pub(crate) fn judge(history: &History, records: &[Arc<Record>]) -> Result<(), St
             if let Some(first) = made.insert(&op.name, revision) {
                 return Err(format!("{} is made twice, at {first} and {revision}", op.name));
             }
-            if ask(&before, &op.what) != Verdict::Changes(links.clone()) {
+            if evaluate(&before, &op.what) != Verdict::Changes(links.clone()) {
                 return Err(format!("{}: {:?} made {links:?} of {before:?}", op.name, op.what));
             }
         }
@@ -111,21 +111,22 @@ pub(crate) fn judge(history: &History, records: &[Arc<Record>]) -> Result<(), St
     // For each completed operation: the time of its response, and its earliest position.
     let mut answered: Vec<(u64, u64)> = Vec::new();
     for op in order {
-        let before = answered.iter().filter(|(when, _)| *when < op.asked).map(|(_, place)| *place);
+        let before =
+            answered.iter().filter(|(when, _)| *when < op.asked).map(|(_, position)| *position);
         let first = before.max().unwrap_or(0);
-        if let Some(place) = place(&model, &made, op, first)?
-            && let Some((when, told)) = &op.told
+        if let Some(position) = find_position(&model, &made, op, first)?
+            && let Some((when, response)) = &op.response
             // An operation with an unknown outcome may take effect later, so it orders nothing.
-            && *told != Told::Unknown
+            && *response != Response::Unknown
         {
-            answered.push((*when, place));
+            answered.push((*when, position));
         }
     }
     Ok(())
 }
 
 /// The position of an operation, which must not be before `first`, or the reason why it has none.
-fn place(
+fn find_position(
     model: &Model,
     made: &BTreeMap<&str, u64>,
     op: &Op,
@@ -133,18 +134,18 @@ fn place(
 ) -> Result<Option<u64>, String> {
     let is_made = made.get(op.name.as_str()).copied();
     let wrong = |why: String| Err(format!("{} ({:?}): {why}", op.name, op.what));
-    match (&op.told, is_made) {
-        (Some((_, Told::Done(revision))), made) if made != Some(*revision) => {
-            wrong(format!("it was told revision {revision}, it is {made:?}"))
+    match (&op.response, is_made) {
+        (Some((_, Response::Done(revision))), made) if made != Some(*revision) => {
+            wrong(format!("acknowledged at revision {revision}, but applied at {made:?}"))
         }
-        (Some((_, told @ (Told::Refused(_) | Told::NotDone(_)))), Some(made)) => {
-            wrong(format!("it was told {told:?}, and made at {made}"))
+        (Some((_, response @ (Response::Refused(_) | Response::NotDone(_)))), Some(made)) => {
+            wrong(format!("answered {response:?}, but applied at {made}"))
         }
         (_, Some(made)) if made <= first => {
             wrong(format!("it is at {made}, {first} was acknowledged before it was asked"))
         }
         (_, Some(made)) => Ok(Some(made)),
-        (Some((_, Told::Read(revision, links))), None) => {
+        (Some((_, Response::Read(revision, links))), None) => {
             let known = model.at(*revision);
             if known != links {
                 return wrong(format!("it read {links:?} at {revision}, not {known:?}"));
@@ -154,16 +155,18 @@ fn place(
             }
             Ok(Some(*revision))
         }
-        (Some((_, Told::Unchanged(revision))), None) => {
-            if ask(model.at(*revision), &op.what) != Verdict::Unchanged || *revision < first {
-                return wrong(format!("it was told that {revision} is as asked, after {first}"));
+        (Some((_, Response::Unchanged(revision))), None) => {
+            if evaluate(model.at(*revision), &op.what) != Verdict::Unchanged || *revision < first {
+                return wrong(format!("answered as unchanged at {revision}, after {first}"));
             }
             Ok(Some(*revision))
         }
-        (Some((_, Told::Refused(why))), None) => match model.refuses(&op.what, first) {
+        (Some((_, Response::Refused(why))), None) => match model.first_refusal(&op.what, first) {
             Some(at) => Ok(Some(at)),
             None => wrong(format!("it was refused ({why}), nothing after {first} does that")),
         },
-        (Some((_, Told::NotDone(_) | Told::Unknown | Told::Done(_))) | None, None) => Ok(None),
+        (Some((_, Response::NotDone(_) | Response::Unknown | Response::Done(_))) | None, None) => {
+            Ok(None)
+        }
     }
 }

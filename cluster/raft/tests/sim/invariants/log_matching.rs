@@ -31,32 +31,37 @@ fn digest(entry: &Entry) -> u64 {
 
 impl Logs {
     /// Checks a member's log, which it has applied up to `applied`.
-    pub(crate) fn sees(&mut self, member: u64, log: &[Entry], applied: u64) -> Result<(), String> {
+    pub(crate) fn observe(
+        &mut self,
+        member: u64,
+        log: &[Entry],
+        applied: u64,
+    ) -> Result<(), String> {
         let mut before: Option<&Entry> = None;
         for entry in log {
-            let place = (entry.log_id.index, leader(entry));
-            if before.is_some_and(|before| before.log_id.index + 1 != place.0) {
-                return Err(format!("{member} has a hole before {}", place.0));
+            let key = (entry.log_id.index, leader(entry));
+            if before.is_some_and(|before| before.log_id.index + 1 != key.0) {
+                return Err(format!("{member} has a hole before {}", key.0));
             }
             let digest = digest(entry);
             let (known, known_before) =
-                self.entries.entry(place).or_insert((digest, before.map(leader)));
+                self.entries.entry(key).or_insert((digest, before.map(leader)));
             if *known != digest {
-                return Err(format!("{member} has another entry at {place:?}"));
+                return Err(format!("{member} has another entry at {key:?}"));
             }
             // The predecessor of the first entry is unknown, because it has been purged.
             if let (Some(known), Some(before)) = (&known_before, before.map(leader))
                 && *known != before
             {
-                return Err(format!("{member}: {before:?} is before {place:?}, not {known:?}"));
+                return Err(format!("{member}: {before:?} is before {key:?}, not {known:?}"));
             }
             if known_before.is_none() {
                 *known_before = before.map(leader);
             }
-            if place.0 <= applied {
-                let known = self.applied.entry(place.0).or_insert(place.1);
-                if *known != place.1 {
-                    return Err(format!("{member} has applied {place:?}, another one {known:?}"));
+            if key.0 <= applied {
+                let known = self.applied.entry(key.0).or_insert(key.1);
+                if *known != key.1 {
+                    return Err(format!("{member} has applied {key:?}, another one {known:?}"));
                 }
             }
             before = Some(entry);

@@ -3,13 +3,13 @@
 
 use std::collections::BTreeMap;
 
-use crate::macs::STATIONS;
+use crate::macs::MAC_COUNT;
 use crate::world::Run;
 
 /// The owner of each MAC, if all members agree.
 pub(crate) fn owners(runs: &[Run]) -> Result<BTreeMap<u64, u64>, String> {
     let mut owners = BTreeMap::new();
-    for mac in 1..=STATIONS {
+    for mac in 1..=MAC_COUNT {
         let has = |run: &&Run| run.macs.lock().announces(mac);
         let here: Vec<u64> = runs.iter().filter(has).map(|run| run.id).collect();
         if here.len() > 1 {

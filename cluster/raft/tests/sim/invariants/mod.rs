@@ -38,25 +38,30 @@ pub(crate) struct Observed {
 }
 
 impl Observed {
-    /// Checks a request that a member sends. `told` is the newest acknowledged revision.
-    pub(crate) fn sends(&mut self, from: u64, request: &PeerRequest, told: u64) -> Verdicts {
-        let verdict = self.elections.sends(from, request, told);
+    /// Checks a request that a member sends. `acknowledged` is the newest acknowledged revision.
+    pub(crate) fn check_request(
+        &mut self,
+        from: u64,
+        request: &PeerRequest,
+        acknowledged: u64,
+    ) -> Verdicts {
+        let verdict = self.elections.check_request(from, request, acknowledged);
         verdict.err().map(|why| (ELECTION_SAFETY, why)).into_iter().collect()
     }
 
     /// Checks a response that a member sends.
-    pub(crate) fn answers(
+    pub(crate) fn check_response(
         &mut self,
         member: u64,
-        asked: &PeerRequest,
+        request: &PeerRequest,
         answer: &PeerResponse,
     ) -> Verdicts {
-        let verdict = self.elections.answers(member, asked, answer);
+        let verdict = self.elections.check_response(member, request, answer);
         verdict.err().map(|why| (ELECTION_SAFETY, why)).into_iter().collect()
     }
 
     /// Records that a member's process has ended.
-    pub(crate) fn ends(&mut self, member: u64) {
-        self.sites.ends(member);
+    pub(crate) fn record_exit(&mut self, member: u64) {
+        self.sites.record_exit(member);
     }
 }

@@ -5,12 +5,12 @@ use std::sync::Arc;
 
 use bridge_model::replicated::Record;
 
-use crate::history::{History, Told};
+use crate::history::{History, Response};
 
 /// Compares the clients' acknowledgements with the cluster's final history.
-pub(crate) fn judge(history: &History, records: &[Arc<Record>]) -> Result<(), String> {
+pub(crate) fn check(history: &History, records: &[Arc<Record>]) -> Result<(), String> {
     for op in &history.ops {
-        let Some((_, Told::Done(revision))) = op.told else { continue };
+        let Some((_, Response::Done(revision))) = op.response else { continue };
         let found = records.iter().find(|record| record.revision.0 == revision);
         let Some(record) = found else {
             return Err(format!("{}: revision {revision} is gone: {:?}", op.name, op.what));

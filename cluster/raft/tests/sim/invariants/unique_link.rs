@@ -18,7 +18,7 @@ pub(crate) struct Sites {
 
 impl Sites {
     /// Checks a member's current state.
-    pub(crate) fn sees(&mut self, member: u64, state: &Arc<Replicated>) -> Result<(), String> {
+    pub(crate) fn observe(&mut self, member: u64, state: &Arc<Replicated>) -> Result<(), String> {
         let revision = state.revision.0;
         let last = self.last.insert(member, revision).unwrap_or(0);
         if revision < last {
@@ -46,7 +46,7 @@ impl Sites {
     }
 
     /// Forgets a member's revision, because it may restart with an older state.
-    pub(crate) fn ends(&mut self, member: u64) {
+    pub(crate) fn record_exit(&mut self, member: u64) {
         self.last.remove(&member);
     }
 }

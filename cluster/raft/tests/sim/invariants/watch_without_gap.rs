@@ -11,7 +11,7 @@ pub(crate) struct Watches {
 }
 
 impl Watches {
-    pub(crate) fn sees(&mut self, watcher: u64, record: &Arc<Record>) {
+    pub(crate) fn observe(&mut self, watcher: u64, record: &Arc<Record>) {
         self.seen.entry(watcher).or_default().push(Arc::clone(record));
     }
 
@@ -24,7 +24,7 @@ impl Watches {
     }
 
     /// Compares the records that each watch delivered with the cluster's final history.
-    pub(crate) fn judge(&self, records: &[Arc<Record>]) -> Result<(), String> {
+    pub(crate) fn check(&self, records: &[Arc<Record>]) -> Result<(), String> {
         for (watcher, seen) in &self.seen {
             let wrong = seen.iter().zip(records).position(|(seen, record)| seen != record);
             if let Some(at) = wrong {

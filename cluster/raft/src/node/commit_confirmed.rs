@@ -17,23 +17,24 @@ use super::shared::Shared;
 pub(super) async fn run(shared: Arc<Shared>) {
     let mut state = shared.state.clone();
     loop {
-        let (trial, clock) = {
+        let (pending, clock) = {
             let state = state.borrow_and_update();
             (state.trial, state.clock)
         };
-        let Some(trial) = trial else {
-            *shared.trial_end.lock() = None;
+        let Some(pending) = pending else {
+            *shared.confirm_deadline.lock() = None;
             if state.changed().await.is_err() {
                 return;
             }
             continue;
         };
-        let known = shared.trial_end.lock().filter(|(revision, _)| *revision == trial.revision);
+        let known =
+            shared.confirm_deadline.lock().filter(|(revision, _)| *revision == pending.revision);
         let (_, end) = known.unwrap_or_else(|| {
-            let left = trial.deadline.0.saturating_sub(clock.max((shared.wall)()).0);
-            (trial.revision, Instant::now() + Duration::from_millis(left))
+            let left = pending.deadline.0.saturating_sub(clock.max((shared.wall)()).0);
+            (pending.revision, Instant::now() + Duration::from_millis(left))
         });
-        *shared.trial_end.lock() = Some((trial.revision, end));
+        *shared.confirm_deadline.lock() = Some((pending.revision, end));
         if Instant::now() < end {
             if let Ok(Err(_)) = tokio::time::timeout_at(end, state.changed()).await {
                 return;
@@ -42,10 +43,10 @@ pub(super) async fn run(shared: Arc<Shared>) {
         }
         if shared.leads() {
             let command = Command {
-                at: trial.deadline,
+                at: pending.deadline,
                 author: Author { name: "sluice".to_owned(), origin: "commit-confirm".to_owned() },
                 request: None,
-                action: Action::Revert { revision: trial.revision, expired: true },
+                action: Action::Revert { revision: pending.revision, expired: true },
             };
             let attempt =
                 shared.write_not_before(command, Instant::now() + shared.timing.patience).await;
