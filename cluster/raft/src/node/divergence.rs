@@ -8,7 +8,9 @@
 
 use std::collections::BTreeMap;
 
-use bridge_model::replicated::NodeId;
+use bridge_model::replicated::{History, NodeId};
+use prost::Message as _;
+use proto::cluster;
 use tokio::time::Instant;
 
 use super::shared::Shared;
@@ -37,12 +39,40 @@ impl Shared {
     /// # Errors
     /// The reason for refusing the leader.
     pub(super) fn check_history(&self, log: &LeaderLog) -> Result<(), String> {
+        self.check_leader(log, || self.store.find_contradiction(log))
+    }
+
+    /// Checks that a leader's complete snapshot contains this member's changes of the site.
+    ///
+    /// Log ids cannot show this: a snapshot that ends at a later index and in a later term looks
+    /// like a continuation of any log.
+    ///
+    /// # Errors
+    /// The reason for refusing the leader.
+    pub(super) async fn check_snapshot(
+        &self,
+        log: &LeaderLog,
+        data: Vec<u8>,
+    ) -> Result<(), String> {
+        let (state, last_index) = (self.state(), log.committed.map_or(0, |id| id.index));
+        let find = move || find_missing_change(&state.history, &data, last_index);
+        let missing = self.store.run_blocking(find).await.map_err(|why| why.to_string())?;
+        self.check_leader(log, || missing)
+    }
+
+    /// Refuses a leader that was already refused in this term, or for which `find_contradiction`
+    /// returns an index.
+    fn check_leader(
+        &self,
+        log: &LeaderLog,
+        find_contradiction: impl FnOnce() -> Option<u64>,
+    ) -> Result<(), String> {
         let (leader, term) = (NodeId(log.vote.leader_id.node_id), log.vote.leader_id.term);
         let mut refusals = self.refusals.lock();
         let index = match refusals.terms.get(&leader) {
             Some(&(refused, index)) if refused == term => index,
             _ => {
-                let Some(index) = self.store.find_contradiction(log) else { return Ok(()) };
+                let Some(index) = find_contradiction() else { return Ok(()) };
                 tracing::error!(%leader, term, index, "refusing a leader whose log contradicts this member's: a voter has gone back to an older disk");
                 refusals.terms.insert(leader, (term, index));
                 index
@@ -94,5 +124,51 @@ impl Shared {
              run `sluice cluster remove {own}` on {leader}, and join {own} again with an empty state folder: see \
              \"A reverted disk\" in docs/ops/disks.md"
         ))
+    }
+}
+
+/// The index of the newest local change up to `last_index`, if the snapshot's history reaches back
+/// that far and lacks it. Changes are compared by revision and time, which all releases agree on.
+fn find_missing_change(own: &History, snapshot: &[u8], last_index: u64) -> Option<u64> {
+    let newest = own.records().rfind(|record| record.revision.0 <= last_index)?;
+    // The state machine reports a snapshot that cannot be decoded.
+    let state = cluster::State::decode(snapshot).ok()?;
+    let (revision, at_ms) = (newest.revision.0, newest.at.0);
+    let is_present =
+        state.history.iter().any(|record| record.revision == revision && record.at_ms == at_ms);
+    (revision > state.forgotten && !is_present).then_some(revision)
+}
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use bridge_model::replicated::{Author, Cause, Record, WallTime};
+    use bridge_model::types::Revision;
+
+    use super::*;
+
+    #[test]
+    fn change_is_missing_only_if_snapshot_history_covers_it() {
+        let record = |&(revision, at): &(u64, u64)| Record {
+            revision: Revision(revision),
+            at: WallTime(at),
+            author: Author::default(),
+            request: None,
+            cause: Cause::Change,
+            objects: Vec::new(),
+        };
+        let own = History::new([(5, 50), (7, 70)].iter().map(record).map(Arc::new), Revision(0));
+        let check = |records: &[(u64, u64)], forgotten, last_index| {
+            let history = records.iter().map(|key| (&record(key)).into()).collect();
+            let state = cluster::State { history, forgotten, ..cluster::State::default() };
+            find_missing_change(&own, &state.encode_to_vec(), last_index)
+        };
+        assert_eq!(check(&[(5, 50), (7, 70), (9, 90)], 0, 9), None);
+        assert_eq!(check(&[(5, 50), (7, 71), (9, 90)], 0, 9), Some(7));
+        assert_eq!(check(&[(5, 50)], 0, 7), Some(7));
+        assert_eq!(check(&[(5, 50)], 0, 6), None);
+        assert_eq!(check(&[(9, 90)], 6, 9), Some(7));
+        assert_eq!(check(&[(9, 90)], 7, 9), None);
     }
 }

@@ -220,14 +220,16 @@ impl PeerHandler {
         let request = validate::snapshot(request, from, self.term()).map_err(malformed(from))?;
         let log = LeaderLog::of_snapshot(request.vote, request.meta.last_log_id);
         self.shared.check_history(&log).map_err(|why| stopped(&why))?;
-        if let Some(expected) =
-            self.find_gap(&request.meta.snapshot_id, request.offset, &request.data)
-        {
+        if !self.shared.incoming.lock().add_chunk(&request) {
             let vote = self.shared.metrics().vote;
             return Ok(Response::Snapshot(cluster::SnapshotResponse {
                 vote: Some(vote_to_proto(&vote)),
-                expected_offset: Some(expected),
+                expected_offset: Some(0),
             }));
+        }
+        if request.done {
+            let data = self.shared.incoming.lock().take_data();
+            self.shared.check_snapshot(&log, data).await.map_err(|why| stopped(&why))?;
         }
         let vote = request.vote;
         let response = match self.shared.raft.install_snapshot(request).await {
@@ -245,22 +247,6 @@ impl PeerHandler {
             Err(RaftError::Fatal(why)) => return Err(stopped(&why)),
         };
         Ok(Response::Snapshot(response))
-    }
-
-    /// Returns the offset to resume from if this chunk would leave a gap. Requiring chunks in order
-    /// bounds memory by the bytes received, not by the offset that the sender claims.
-    fn find_gap(&self, id: &str, offset: u64, data: &[u8]) -> Option<u64> {
-        let mut incoming = self.shared.incoming.lock();
-        if incoming.id != id {
-            id.clone_into(&mut incoming.id);
-            incoming.bytes = 0;
-        }
-        if offset > incoming.bytes {
-            return Some(0);
-        }
-        let end = offset.saturating_add(u64::try_from(data.len()).unwrap_or(u64::MAX));
-        incoming.bytes = incoming.bytes.max(end);
-        None
     }
 
     async fn propose(&self, from: u64, request: cluster::ProposeRequest) -> Answered {

@@ -17,6 +17,7 @@ mod election;
 mod entry_size;
 mod handler;
 mod hashes;
+mod incoming_snapshot;
 mod lead;
 mod propose;
 mod read;

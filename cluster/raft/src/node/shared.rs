@@ -18,6 +18,7 @@ use tokio::task::JoinSet;
 use tokio::time::Instant;
 
 use super::divergence::Refusals;
+use super::incoming_snapshot::IncomingSnapshot;
 use super::{NearlyFull, Timing, Wall};
 use crate::adapter::contact::Contact;
 use crate::adapter::network::{LinkError, Links};
@@ -66,7 +67,7 @@ pub(super) struct Shared {
     pub(super) confirm_deadline: Mutex<Option<(Revision, Instant)>>,
     /// Held while the clock of the log is set back; the earliest time for the next attempt.
     pub(super) next_rewind: tokio::sync::Mutex<Instant>,
-    /// Progress of the snapshot being received.
+    /// The snapshot being received.
     pub(super) incoming: Mutex<IncomingSnapshot>,
     /// Leaders whose log contradicts this one.
     pub(super) refusals: Mutex<Refusals>,
@@ -76,14 +77,6 @@ pub(super) struct Shared {
 pub(super) struct Admission {
     pub(super) token: TokenDigest,
     pub(super) supported: LogVersion,
-}
-
-/// A partly received snapshot.
-#[derive(Debug, Default)]
-pub(super) struct IncomingSnapshot {
-    pub(super) id: String,
-    /// Bytes received without a gap.
-    pub(super) bytes: u64,
 }
 
 impl fmt::Debug for Shared {

@@ -16,7 +16,7 @@ use crate::types::entry::log_id_of_entry;
 #[derive(Debug)]
 pub(crate) struct LeaderLog {
     pub(crate) vote: Vote,
-    committed: Option<LogId>,
+    pub(crate) committed: Option<LogId>,
     /// Entries in ascending order, each with the time of its command if that is known. The time serves as a
     /// fingerprint: unlike a checksum of the encoding, it is the same in every release.
     entries: Vec<(LogId, Option<u64>)>,

@@ -26,9 +26,14 @@ use crate::{env_number, faults, repair};
 /// Enough for each of three faults on a leader and on a follower.
 const SEEDS: u64 = 6;
 
+/// In the reverted-majority scenario, this seed elects the keeper, which then sends a snapshot.
+const SNAPSHOT_SEED: u64 = 15;
+
 fn for_each_seed(scenario: impl AsyncFn(&Arc<World>) + Copy) {
-    let first = env_number("SLUICE_SIM_FROM").unwrap_or(1);
-    for seed in first..first + env_number("SLUICE_SIM_SEEDS").unwrap_or(SEEDS) {
+    let (first, count) = (env_number("SLUICE_SIM_FROM"), env_number("SLUICE_SIM_SEEDS"));
+    let extra = first.or(count).is_none().then_some(SNAPSHOT_SEED);
+    let first = first.unwrap_or(1);
+    for seed in (first..first + count.unwrap_or(SEEDS)).chain(extra) {
         println!("seed {seed}");
         let outcome = run_scenario(seed, None, false, async |world| {
             assert!(create_cluster(world).await);
@@ -185,8 +190,7 @@ fn member_detects_reverted_majority_and_keeps_its_data() {
         for (id, image) in images {
             boot_from(world, id, image).await;
         }
-        // A majority that has compacted its log past the keeper's last entry is indistinguishable
-        // from one that is merely ahead.
+        // With frequent snapshots the majority's log stays short, so the keeper may win an election.
         let most = if world.plan.timing.snapshot_after > 1000 { 60 } else { 8 };
         add_bridges(world, other, "later", rng.random_range(1..most)).await;
         if rng.random_bool(0.5) {

@@ -3,6 +3,7 @@
 use bridge_model::replicated::MemberRole;
 
 use super::net::{Lab, author, has_bridge, new_bridge};
+use crate::node::Timing;
 use crate::store::sim_disk::SimDisk;
 
 #[tokio::test(start_paused = true)]
@@ -57,5 +58,32 @@ async fn reverted_sole_voter_rejects_changes_after_reaching_cluster() {
     assert!(why.contains("it was the only voter"), "{why}");
     assert!(lab.nodes[&1].propose(new_bridge("green"), author(), None).await.is_err());
     lab.nodes[&second].propose(new_bridge("grey"), author(), None).await.unwrap();
+    lab.stop().await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn snapshot_without_an_applied_change_is_rejected() {
+    let mut lab = Lab::with(Timing { snapshot_after: 20, ..Timing::default() }).await;
+    let learner = lab.join(MemberRole::Gateway).await;
+    lab.wait_until_converged().await;
+    let image = lab.disks[&1].image();
+    let lost = lab.write(new_bridge("red")).await.unwrap().index;
+    lab.wait_until_converged().await;
+
+    lab.kill(1).await;
+    lab.net.isolate(1, [learner]);
+    lab.disks.insert(1, SimDisk::from_image(image));
+    lab.start_node(1, None).await;
+    for number in 0..60 {
+        lab.write(new_bridge(&format!("b{number}"))).await.unwrap();
+    }
+    let is_purged = |lab: &Lab| (lab.nodes[&1].status().first_index > lost + 1).then_some(());
+    lab.wait_until("the log is purged", is_purged).await;
+    lab.net.heal();
+
+    let why = lab.wait_until("it is noticed", |lab| lab.nodes[&learner].divergence()).await;
+    assert!(why.contains(&format!("at entry {lost}")), "{why}");
+    assert!(lab.net.count(1, "snapshot") > 0);
+    assert!(has_bridge(&lab.nodes[&learner], "red"));
     lab.stop().await;
 }
