@@ -182,12 +182,13 @@ impl Link {
         }
     }
 
-    /// Converts the vote in a response to `own`. If it names this member as the leader of a later
-    /// term, a reverted disk has lost that term. The vote is then marked uncommitted, or openraft
-    /// would resume leading without the entries.
+    /// Converts the vote in a response to `own`. A vote for this member in a later term is one that a
+    /// reverted disk has lost. openraft does not step down for its own vote: it would resume that
+    /// term without the entries, or keep sending heartbeats in the old term and never commit. The
+    /// vote is therefore replaced by one for no member (id 0) in the same term.
     fn convert_response_vote(&self, answered: cluster::Vote, own: Vote) -> Vote {
         let is_lost = answered.node == self.links.node.0 && answered.term > own.leader_id.term;
-        vote_from_proto(cluster::Vote { committed: answered.committed && !is_lost, ..answered })
+        if is_lost { Vote::new(answered.term, 0) } else { vote_from_proto(answered) }
     }
 
     /// The timeout of a message of this size.

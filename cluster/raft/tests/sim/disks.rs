@@ -26,12 +26,13 @@ use crate::{env_number, faults, repair};
 /// Enough for each of three faults on a leader and on a follower.
 const SEEDS: u64 = 6;
 
-/// In the reverted-majority scenario, this seed elects the keeper, which then sends a snapshot.
-const SNAPSHOT_SEED: u64 = 15;
+/// Regression seeds of the reverted-majority scenario. With 15 the keeper is elected and sends a
+/// snapshot. With 22 the majority's leader learns of a later term that it led itself.
+const REGRESSION_SEEDS: [u64; 2] = [15, 22];
 
 fn for_each_seed(scenario: impl AsyncFn(&Arc<World>) + Copy) {
     let (first, count) = (env_number("SLUICE_SIM_FROM"), env_number("SLUICE_SIM_SEEDS"));
-    let extra = first.or(count).is_none().then_some(SNAPSHOT_SEED);
+    let extra = first.or(count).is_none().then_some(REGRESSION_SEEDS).into_iter().flatten();
     let first = first.unwrap_or(1);
     for seed in (first..first + count.unwrap_or(SEEDS)).chain(extra) {
         println!("seed {seed}");
