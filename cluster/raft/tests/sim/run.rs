@@ -210,7 +210,7 @@ pub(crate) async fn wait_until(
         let Err(why) = met(world) else { return true };
         if Instant::now() >= deadline {
             let all: Vec<_> = world.runs().iter().map(|run| run.node.status()).collect();
-            world.record_violation(LIVENESS, format!("it never came about that {what}: {why}"));
+            world.record_violation(LIVENESS, format!("timed out waiting until {what}: {why}"));
             world.trace.event(format_args!("{all:#?}"));
             return false;
         }

@@ -109,7 +109,8 @@ impl World {
     pub(crate) fn record_violation(&self, invariant: &'static str, why: String) {
         self.trace.event(format_args!("VIOLATION of {invariant}: {why}"));
         let mut violations = self.violations.lock();
-        if violations.len() < 20 {
+        // The cap is per invariant, so that violations that a scenario ignores cannot hide others.
+        if violations.iter().filter(|(name, _)| *name == invariant).count() < 20 {
             violations.push((invariant, why));
         }
     }

@@ -296,7 +296,7 @@ impl Lab {
             }
             if Instant::now() > deadline {
                 let all: Vec<_> = self.nodes.values().map(Node::status).collect();
-                panic!("it never came about that {what}: {all:#?}");
+                panic!("timed out waiting until {what}: {all:#?}");
             }
             tokio::time::sleep(Duration::from_millis(5)).await;
         }
